@@ -28,7 +28,8 @@ func statusCommand() *cli.Command {
 			"With --nagios: 0 OK, 1 WARNING, 2 CRITICAL (whenever clients cannot write), 3 UNKNOWN.",
 		UsageText: "pgha status\n" +
 			"until sudo pgha status > /dev/null; do sleep 5; done   # wait until the cluster is healthy",
-		Flags: []cli.Flag{jsonFlag, &cli.BoolFlag{Name: "nagios", Usage: "print one line as a plugin for Nagios, Icinga or Checkmk"}},
+		Flags:       []cli.Flag{jsonFlag, &cli.BoolFlag{Name: "nagios", Usage: "print one line as a plugin for Nagios, Icinga or Checkmk"}},
+		Subcommands: []*cli.Command{acknowledgeCommand()},
 		Action: func(c *cli.Context) error {
 			if !c.Bool("nagios") {
 				return withUnknownExitStatus(showStatus(c.Context, c.App.Writer, config.DefaultPaths(), c.Bool("json"), isVerbose(c)))
@@ -173,6 +174,7 @@ func printStatus(w io.Writer, s api.Status, verbose bool) {
 		printLine("This node is starting: %s", s.Waiting)
 	}
 	printToDo(w, s.ToDo)
+	printAcknowledgeHint(w, s)
 	generation := ""
 	if s.Generation > 1 {
 		generation = fmt.Sprintf(", generation %d", s.Generation)

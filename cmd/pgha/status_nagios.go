@@ -88,7 +88,7 @@ func decidePluginResult(s api.Status) pluginResult {
 	conditions := slices.Concat(active.With(api.CodeStrictWritesWait), active) // the cause before its symptom, a waiting commit
 	blocker := slices.IndexFunc(conditions, refusesWrites)
 	urgent := slices.IndexFunc(conditions, func(c api.Condition) bool {
-		return c.Severity == api.SeverityCritical && c.Code.Info().Class == ""
+		return c.Severity == api.SeverityCritical && (c.Code.Info().Class == "" || c.IsFinding())
 	})
 	r := pluginResult{state: pluginCritical, text: withFirstRemedy(s.Verdict, s.ToDo)}
 	switch {

@@ -36,6 +36,8 @@ func TestDecidePluginResult(t *testing.T) {
 		"read-only":       {api.Degraded, api.Conditions{{Code: api.CodeReadOnly, BlocksWrites: true}}, 2, "writable=0"},
 		"only on replica": {api.Degraded, of(api.CodeReadOnly), 1, "writable=1"},
 		"a low disk":      {api.Degraded, of(api.CodeDiskLow), 2, "CRITICAL - disk_low: remedy | writable=1"},
+		"a finding":       {api.Degraded, of(api.CodeInvalidIndex), 1, "writable=1"},
+		"a critical one":  {api.Degraded, api.Conditions{of(api.CodeLockQueue)[0].CriticalIf(true)}, 2, "CRITICAL - lock_queue: remedy"},
 		"a restore":       {api.NoLeader, of(api.CodeRestoreRunning), 2, "CRITICAL - verdict | writable=0"},
 		"no state":        {api.Unknown, of(api.CodeStateUnknown), 3, "PGHA UNKNOWN - verdict\n"},
 		"self-fencing":    {api.Unknown, of(api.CodeStateUnknown, api.CodeFenced), 2, "CRITICAL - fenced: remedy\n"},

@@ -20,6 +20,7 @@ import (
 	"pgha/internal/ops/dbimport"
 	"pgha/internal/ops/drill"
 	"pgha/internal/ops/extension"
+	"pgha/internal/ops/findings"
 	"pgha/internal/ops/integrity"
 	"pgha/internal/ops/ldap"
 	"pgha/internal/ops/reindex"
@@ -76,6 +77,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		d.recovery.Feature(),
 		d.backups.Feature(d.runner, isPrimary),
 		d.restores.Feature(d.runner),
+		findings.Feature(n),
 		d.notifier.Feature(),
 		d.updates.Feature(d.runner),
 		d.majorUpgrades.Feature(),

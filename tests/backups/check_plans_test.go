@@ -128,6 +128,7 @@ func (s scene) clusterRuns() []dryRun {
 		refused(api.OpSiteMove, api.SiteMoveRequest{}, "site"),
 		refused(api.OpSnapshotRestore, api.RecoverRequest{}, "quorum"),
 		planned(api.OpSwitchover, api.SwitchoverRequest{}),
+		planned(api.OpAcknowledge, api.AcknowledgeRequest{Code: api.CodeInvalidIndex}),
 		refused(api.OpUpdatesAck, none, "no failed"),
 		refused(api.OpUpdatesCancel, none, "no rolling"),
 		planned(api.OpUpgrade, api.UpgradeRequest{Version: "v99.0.0", AllowOlder: true}),

@@ -96,7 +96,7 @@ func (o observation) isPlanned(c api.Condition) bool {
 
 // hides reports whether c could be missing from the status although it persists.
 func (o observation) hides(c api.Condition) bool {
-	if !o.serves() {
+	if !o.serves() || followsPrimary(c) && o.hasNewPrimary() {
 		return true
 	}
 	class := c.Code.Info().Class
@@ -132,7 +132,7 @@ type problem struct {
 
 func (p problem) isDue(now time.Time) bool {
 	age := now.Sub(p.first)
-	if isOutage(p.Condition) {
+	if isOutage(p.Condition) || disruptsClients(p.Condition) {
 		return p.active && age >= outageDelay
 	}
 	return p.active && (age >= quietLimit || age >= problemDelay && now.Sub(p.planned) >= problemDelay)
@@ -141,6 +141,9 @@ func (p problem) isDue(now time.Time) bool {
 func problemKey(c api.Condition) string {
 	if c.Code.Info().Class == api.ClassOutage {
 		return keyOutage
+	}
+	if followsPrimary(c) {
+		return c.On("").Key()
 	}
 	return c.Key()
 }
@@ -264,7 +267,9 @@ func (d *decision) addProblems(problems map[string]problem, o observation) {
 	for _, key := range slices.Sorted(maps.Keys(d.sent)) {
 		_, tracked := problems[key]
 		if open := d.sent[key].Open; open != nil && !tracked && !o.hides(*open) {
-			byKind[kindResolved] = append(byKind[kindResolved], *open)
+			if !o.isAcknowledged(key) {
+				byKind[kindResolved] = append(byKind[kindResolved], *open)
+			}
 			d.sent.put(key, now, nil)
 		}
 	}

@@ -72,6 +72,8 @@ func TestDecideMessages(t *testing.T) {
 	replica := func(w *world) { w.status.Leader = "n2" }
 	unsettled := func(w *world) { w.unsettled = []string{"n2"} }
 	worse := func(w *world) { w.status.Conditions[0].Severity = api.SeverityCritical }
+	acknowledged := func(w *world) { w.status.Conditions[0].Severity = api.SeverityNote }
+	index, formerIndex := raise(api.CodeInvalidIndex, "n1"), raise(api.CodeInvalidIndex, "n2")
 	blocks := func(w *world) { w.status.Conditions[0].BlocksWrites = true }
 	drill := func(w *world) { w.drillFrom, w.drillTo = tuesday, tuesday.Add(2*m) }
 	failover := func(at time.Duration, planned bool) change {
@@ -89,6 +91,9 @@ func TestDecideMessages(t *testing.T) {
 		want    string
 	}{
 		"note":              {[]change{raise(api.CodeSettingsPending, "n1")}, ""},
+		"lock queue":        {[]change{during(0, m, raise(api.CodeLockQueue, "n1"))}, "PROBLEM@30s RESOLVED@1m10s"},
+		"acknowledged":      {[]change{index, during(5*m, 30*m, acknowledged)}, "PROBLEM@2m0s PROBLEM@32m0s"},
+		"moved finding":     {[]change{during(0, 5*m, formerIndex), failover(5*m, true), during(6*m, week, index)}, "PROBLEM@2m0s"},
 		"short problem":     {[]change{during(0, m, down)}, ""},
 		"grouped":           {[]change{during(0, 5*m, down, disk)}, "PROBLEM@2m0s RESOLVED@5m10s"},
 		"flapping":          {[]change{during(0, m, down), during(m+10*s, week, down)}, "PROBLEM@2m0s"},

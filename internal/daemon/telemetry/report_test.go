@@ -28,3 +28,10 @@ func TestRoleFromProbeWithoutPatroni(t *testing.T) {
 		}
 	}
 }
+
+func TestFindingsAreNoProblemsOfTheNode(t *testing.T) {
+	r := separateFindings(api.Report{Name: "n1", Conditions: api.Conditions{api.CodeCronStopped.New("cause", "remedy")}})
+	if len(r.ActiveConditions()) > 0 || len(r.Problems) > 0 || !r.Findings.On("n1").Has(api.CodeCronStopped) {
+		t.Errorf("conditions %v, problems %q, findings %v", r.Conditions, r.Problems, r.Findings)
+	}
+}

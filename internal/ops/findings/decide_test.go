@@ -1,0 +1,49 @@
+package findings
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/api"
+)
+
+func TestDecideChange(t *testing.T) {
+	now := time.Date(2026, 3, 3, 8, 0, 0, 0, time.UTC)
+	index := api.CodeInvalidIndex.New("", "")
+	present := api.Conditions{index.About("a").On("n1"), index.About("a").On("n2").CriticalIf(true), index.About("b c").On("n1")}
+	stored := []api.Acknowledgement{
+		{Code: index.Code, Subject: "a", Severity: api.SeverityWarning, Until: now.Add(time.Minute)},
+		{Code: index.Code, Subject: "expired", Until: now},
+	}
+	for name, c := range map[string]struct {
+		code     api.Code
+		subject  string
+		duration time.Duration
+		want     string
+	}{
+		"all of a code":   {index.Code, "", time.Hour, "[a critical 1h0m0s b c warning 1h0m0s]"},
+		"one":             {index.Code, "b c", time.Hour, "[a warning 1m0s b c warning 1h0m0s]"},
+		"end":             {index.Code, "a", 0, "[]"},
+		"end of another":  {api.CodeLockQueue, "", 0, "[a warning 1m0s]"},
+		"unknown subject": {index.Code, "x", time.Hour, "invalid_index 'b c'"},
+		"absent":          {api.CodeLockQueue, "", time.Hour, "there is no finding lock_queue"},
+		"redundancy":      {api.CodeCommitsAtRisk, "", time.Hour, "not the code of a finding"},
+		"negative":        {index.Code, "", -time.Hour, "365 days"},
+		"too long":        {index.Code, "", maxDuration + time.Hour, "365 days"},
+	} {
+		result, err := decideChange(stored, present, api.AcknowledgeRequest{Code: c.code, Subject: c.subject, For: c.duration}, now)
+		var fields []any
+		for _, a := range result.all {
+			fields = append(fields, a.Subject, a.Severity, a.Until.Sub(now))
+		}
+		got := fmt.Sprint(fields)
+		if err != nil {
+			got = err.Error()
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
