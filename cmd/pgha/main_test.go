@@ -79,7 +79,7 @@ func TestUsageErrors(t *testing.T) {
 		{"reset x", 1, "reset takes no argument"},
 		{"demo x", 1, "demo takes no argument"},
 		{"version x", 1, "version takes no argument"},
-		{"status x", 3, "status takes no argument"},
+		{"status x", 3, "use pgha status alone"},
 		{"status --bogus", 3, "see pgha status --help"},
 		{"token bogus", 1, "use pgha token with one of create, generate, list, revoke"},
 		{"token create x", 1, `token create takes no argument, but was given "x"`},
