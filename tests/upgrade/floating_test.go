@@ -21,7 +21,7 @@ const floatingAddress = "10.123.0.100"
 // the primary.
 func (u *upgradeSuite) openFloatingSession(t *testing.T) feature {
 	t.Helper()
-	u.checkFloatingAddress(t, u.AwaitHealthy(t).Leader)
+	u.checkFloatingAddress(t, u.awaitNoFault(t).Leader)
 	conn, err := pgx.ConnectConfig(timeoutContext(t, waitTimeout), u.appConfig(t, floatingAddress, 5432))
 	clustertest.Must(t, err)
 	t.Cleanup(func() { _ = conn.Close(context.Background()) })
@@ -30,7 +30,7 @@ func (u *upgradeSuite) openFloatingSession(t *testing.T) feature {
 			if _, err := conn.Exec(timeoutContext(t, waitTimeout), "INSERT INTO t (id) VALUES ($1)", u.NextID()); err != nil {
 				t.Errorf("the session through the floating address has not survived the upgrade: %v", err)
 			}
-			u.checkFloatingAddress(t, u.AwaitHealthy(t).Leader)
+			u.checkFloatingAddress(t, u.awaitNoFault(t).Leader)
 		},
 		afterSwitchover: u.checkFloatingAddress,
 	}

@@ -20,7 +20,8 @@ func TestReleased(t *testing.T) {
 	extension := u.addExtension(t, stored)
 	audit := u.enableAudit(t, stored)
 	backups := u.addBackups(t)
+	findings := u.addFindings(t)
 	floating := u.openFloatingSession(t)
 	bypass := u.openBypassedSession(t)
-	u.upgradeSeamlessly(t, stored, remote, floating, bypass, notifications, extension, audit, backups)
+	u.upgradeSeamlessly(t, stored, remote, floating, bypass, notifications, extension, audit, backups, findings)
 }

@@ -36,7 +36,7 @@ func (u *upgradeSuite) upgradeSeamlessly(t *testing.T, stored credentials, featu
 		u.MustRun(t, "n1", "maintenance", "leave", "witness")
 		u.runAsOwner(t, stored, "SELECT 1")
 		u.joinWithToken(t, stored.witnessToken)
-		u.AwaitHealthy(t)
+		u.awaitNoFault(t)
 		u.RequireNoClientErrors(t, reconnectingWriter)
 		u.Writes = append(u.Writes, reconnectingWriter.Stop()...) // its logins cost much CPU time
 
@@ -94,10 +94,10 @@ func (u *upgradeSuite) upgradeAllNodes(t *testing.T) {
 func (u *upgradeSuite) checkSwitchovers(t *testing.T, features []feature) {
 	t.Helper()
 	w := u.startReconnectingWriter(t)
-	leader := u.AwaitHealthy(t).Leader
+	leader := u.awaitNoFault(t).Leader
 	for _, to := range []string{clustertest.OtherDataNode(leader), leader} {
 		u.MustRun(t, "n1", "switchover", to)
-		if current := u.AwaitHealthy(t).Leader; current != to {
+		if current := u.awaitNoFault(t).Leader; current != to {
 			t.Fatalf("the primary is %s, want %s", current, to)
 		}
 		for _, f := range features {
