@@ -119,7 +119,7 @@ var checksWithoutCondition = map[string][]string{
 	},
 }
 
-// Only conditions are notified, so nobody would hear of an outage that only doctor knows.
+// Only conditions are notified, so no operator would hear of an outage that only doctor knows.
 func TestEveryCheckHasConditionOrReason(t *testing.T) {
 	listed := map[string]int{}
 	for _, table := range []map[string]api.Code{conditionOfCheck, conditionOfEffect} {
