@@ -21,6 +21,8 @@ type Sample struct {
 	Commits float64 `json:"commits"`
 	// Active is the number of active client sessions.
 	Active int `json:"active"`
+	// Waits divides Active by the kind of wait.
+	Waits Waits `json:"waits,omitzero"`
 	// LagBytes is a replica's replay lag. On a primary it is the largest lag of any streaming replica, or -1 if none is streaming.
 	LagBytes int64 `json:"lag_bytes"`
 	// BeatMS is the latency of the last lease renewal in etcd, in milliseconds. Only the gate owner has it.

@@ -89,6 +89,7 @@ func (t *Telemetry) takeSample(ctx context.Context, last postgres.Stats) (measur
 		return s, postgres.Stats{}
 	}
 	s.Active, s.Commits = stats.Connections.Active, commitRate(last, stats)
+	s.Waits = api.Waits(stats.Waits)
 	t.parts.Databases.MaintainSlots(ctx, p, last.Slots, stats.Slots)
 	return s, stats
 }

@@ -75,6 +75,29 @@ func TestSessions(t *testing.T) {
 	}
 }
 
+func TestTakeSample(t *testing.T) {
+	s := pgserver.Start(t, "autovacuum=off")
+	admin, holder := connect(t, s, "postgres"), connect(t, s, "postgres")
+	waiter, bystander := connect(t, s, "postgres"), connect(t, s, "postgres")
+	for _, conn := range []*pgx.Conn{holder, waiter, bystander} {
+		must.Succeed(t, conn.PgConn().Exec(t.Context(), "SET application_name = app").Close())
+	}
+	must.Succeed(t, holder.PgConn().Exec(t.Context(), "SELECT\npg_advisory_lock(1)").Close())
+	got, err := TakeSample(t.Context(), admin, strings.Clone)
+	if err != nil || got.Connections != 0 || len(got.Sessions) != 0 {
+		t.Fatalf("an idle server gave %+v, %v", got, err)
+	}
+	waiter.PgConn().Exec(t.Context(), "SELECT pg_advisory_lock(1)") // does not wait for the result
+	wait.Until(t, "the wait", func() bool {
+		got, err = TakeSample(t.Context(), admin, func(sql string) string { return strings.Split(sql, "\n")[0] })
+		must.Succeed(t, err)
+		return got.Waiting == 1
+	})
+	if len(got.Sessions) != 2 || got.Sessions[0].Query != "SELECT" || got.Sessions[0].Blocks != 1 || got.Connections < 4 {
+		t.Errorf("want the idle blocker and its waiter, got %+v", got)
+	}
+}
+
 func TestQueries(t *testing.T) {
 	s := pgserver.Start(t, "shared_preload_libraries=pg_stat_statements", "pg_stat_statements.track_utility=off")
 	s.SQL(t, "postgres", "SELECT md5('a')", "SELECT md5('b')", "SELECT now()", "SELECT pg_catalog.pg_is_in_recovery()")

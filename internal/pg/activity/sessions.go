@@ -1,5 +1,6 @@
 // Package activity reads PostgreSQL's sessions, lock waits and query statistics, and signals sessions.
-// Query texts contain application data: callers show them only to root on a data node, and never log or store them.
+// Query texts contain application data: callers show them only to root on a data node, never log them, and store them
+// only without literals.
 package activity
 
 import (
@@ -7,6 +8,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -54,29 +56,18 @@ func (s Session) String() string {
 	return fmt.Sprintf("session %d (%s@%s, %s)", s.PID, s.User, s.Database, s.State)
 }
 
+// WaitsForLock reports whether the session or one of its parallel workers waits for a lock.
+func (s Session) WaitsForLock() bool {
+	return len(s.BlockedBy) > 0 || strings.HasPrefix(s.Wait, "Lock:")
+}
+
 const (
 	internalRoles = `('replicator', 'rewinder', 'pgha_monitor', 'pgha_pooler', 'pgha_probe')`
 
-	// pg_blocking_pids locks the whole lock table, and a queue of n waiters has n²/2 edges, so both are limited.
 	// Any client can choose an application name, which therefore counts only for the superuser.
-	sessionsSQL = `
-WITH a AS (SELECT *, CASE WHEN backend_type = 'parallel worker' THEN leader_pid ELSE pid END AS leader FROM pg_stat_activity),
-waits AS (SELECT leader, min(waitstart) AS since, row_number() OVER (ORDER BY min(waitstart)) AS rank
-            FROM pg_locks JOIN a USING (pid) WHERE NOT granted AND EXISTS (SELECT FROM a WHERE wait_event_type = 'Lock') GROUP BY 1)
-SELECT pid, '', backend_start, backend_type, coalesce(usename, '')::text, coalesce(datname, '')::text,
-       CASE WHEN application_name = '' AND backend_type LIKE 'logical%worker' THEN 'subscription' ELSE application_name END,
-       coalesce(state, backend_type), concat_ws(':', wait_event_type, wait_event),
-       greatest(extract(epoch FROM now() - coalesce(xact_start, state_change, backend_start)), 0)::float8,
-       greatest(extract(epoch FROM now() - since), 0)::float8, workers,
-       coalesce(usename IN ` + internalRoles + ` OR usename = 'postgres' AND application_name ~ '^(pgha|Patroni|pgBackRest)( |$)'
-                OR datid IS NULL AND backend_type <> 'walsender', false),
-       coalesce(query, ''), CASE WHEN rank <= 1000 THEN (pg_blocking_pids(pid))[1:100] END,
-       coalesce(host(client_addr), ''), coalesce(host(client_addr) || ':' || client_port, '')
-  FROM a JOIN (SELECT leader, count(*) - 1 AS workers FROM a GROUP BY 1) g USING (leader) LEFT JOIN waits USING (leader)
- WHERE pid = leader AND backend_start IS NOT NULL
- UNION ALL
-SELECT 0, gid, prepared, 'prepared transaction', coalesce(owner, '')::text, database::text, '', 'prepared', '',
-       greatest(extract(epoch FROM now() - prepared), 0)::float8, 0, 0, false, '', NULL, '', '' FROM pg_prepared_xacts`
+	isInternalSQL = `coalesce(usename IN ` + internalRoles + `
+                OR usename = 'postgres' AND application_name ~ '^(pgha|Patroni|pgBackRest)( |$)'
+                OR datid IS NULL AND backend_type <> 'walsender', false)`
 
 	// pg_blocking_pids reports every prepared transaction as 0. The last array lists the conflicting levels of each lock level.
 	preparedBlockersSQL = `
@@ -91,13 +82,44 @@ SELECT DISTINCT coalesce(a.leader_pid, a.pid), p.gid
  WHERE strpos(('{8,78,5678,45678,34678,345678,2345678,12345678}'::text[])[wanted.level], held.level::text) > 0 ORDER BY 1, 2`
 )
 
+// sessionsSQL returns the query for all sessions, with the blockers of the maxWaits longest waits.
+// pg_blocking_pids locks the whole lock table, and a queue of n waiters has n²/2 edges, so both are limited.
+func sessionsSQL(maxWaits int) string {
+	return `
+WITH a AS (SELECT *, CASE WHEN backend_type = 'parallel worker' THEN leader_pid ELSE pid END AS leader FROM pg_stat_activity),
+waits AS (SELECT leader, min(waitstart) AS since, row_number() OVER (ORDER BY min(waitstart)) AS rank
+            FROM pg_locks JOIN a USING (pid) WHERE NOT granted AND EXISTS (SELECT FROM a WHERE wait_event_type = 'Lock') GROUP BY 1)
+SELECT pid, '', backend_start, backend_type, coalesce(usename, '')::text, coalesce(datname, '')::text,
+       CASE WHEN application_name = '' AND backend_type LIKE 'logical%worker' THEN 'subscription' ELSE application_name END,
+       coalesce(state, backend_type), concat_ws(':', wait_event_type, wait_event),
+       greatest(extract(epoch FROM now() - coalesce(xact_start, state_change, backend_start)), 0)::float8,
+       greatest(extract(epoch FROM now() - since), 0)::float8, workers,
+       ` + isInternalSQL + `,
+       coalesce(query, ''), CASE WHEN rank <= ` + strconv.Itoa(maxWaits) + ` THEN (pg_blocking_pids(pid))[1:100] END,
+       coalesce(host(client_addr), ''), coalesce(host(client_addr) || ':' || client_port, '')
+  FROM a JOIN (SELECT leader, count(*) - 1 AS workers FROM a GROUP BY 1) g USING (leader) LEFT JOIN waits USING (leader)
+ WHERE pid = leader AND backend_start IS NOT NULL
+ UNION ALL
+SELECT 0, gid, prepared, 'prepared transaction', coalesce(owner, '')::text, database::text, '', 'prepared', '',
+       greatest(extract(epoch FROM now() - prepared), 0)::float8, 0, 0, false, '', NULL, '', '' FROM pg_prepared_xacts`
+}
+
 // Sessions returns all sessions in the order of the blocking tree. conn needs the privileges of pg_monitor.
 func Sessions(ctx context.Context, conn *pgx.Conn) ([]Session, error) {
-	rows, _ := conn.Query(ctx, sessionsSQL) // CollectRows returns the error
+	all, err := readSessions(ctx, conn, sessionsSQL(1000))
+	for i := range all {
+		all[i].Query = CleanQuery(all[i].Query)
+	}
+	return all, err
+}
+
+// readSessions leaves the query texts as the clients sent them.
+func readSessions(ctx context.Context, conn *pgx.Conn, sql string) ([]Session, error) {
+	rows, _ := conn.Query(ctx, sql) // CollectRows returns the error
 	all, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (s Session, err error) {
 		err = row.Scan(&s.PID, &s.Prepared, &s.Started, &s.Type, &s.User, &s.Database, &s.Application, &s.State, &s.Wait,
 			&s.Seconds, &s.LockWaitSeconds, &s.Workers, &s.Internal, &s.Query, &s.BlockedBy, &s.Client, &s.Source)
-		s.User, s.Database, s.Query = printable(s.User), printable(s.Database), CleanQuery(s.Query)
+		s.User, s.Database = printable(s.User), printable(s.Database)
 		slices.Sort(s.BlockedBy)
 		s.BlockedBy = slices.Compact(s.BlockedBy) // parallel workers repeat their leader
 		return s, err

@@ -22,7 +22,11 @@ SELECT count(*) FILTER (WHERE state = 'active' AND NOT own), count(*) FILTER (WH
        count(*) FILTER (WHERE wait_event_type = 'Lock'),
        coalesce(extract(epoch FROM max(clock_timestamp() - xact_start) FILTER (WHERE NOT own)), 0)::float8,
        current_setting('max_connections')::int4,
-       (SELECT max(greatest(age(datfrozenxid), mxid_age(datminmxid))) FROM pg_database)::int8
+       (SELECT max(greatest(age(datfrozenxid), mxid_age(datminmxid))) FROM pg_database)::int8,
+       count(*) FILTER (WHERE state = 'active' AND NOT own AND wait_event IS NULL),
+       count(*) FILTER (WHERE state = 'active' AND NOT own AND (wait_event_type = 'IO' OR wait_event = 'WALWrite')),
+       count(*) FILTER (WHERE state = 'active' AND NOT own AND wait_event_type = 'Lock'),
+       count(*) FILTER (WHERE state = 'active' AND NOT own AND wait_event = 'SyncRep')
   FROM (SELECT *, application_name = '` + appName + `' AS own FROM pg_stat_get_activity(NULL) WHERE backend_type = 'client backend') a`
 
 	// The row without a database name covers shared objects.
@@ -167,15 +171,16 @@ func acceptAnyListener(net.Conn) error { return nil }
 
 func readStats(ctx context.Context, conn *pgx.Conn) (Stats, error) {
 	s := Stats{At: time.Now()}
-	c := &s.Connections
+	c, w := &s.Connections, &s.Waits
 	var all int
 	var oldest float64
 	err := conn.QueryRow(ctx, sessionsSQL).Scan(&c.Active, &c.Idle, &c.IdleInTransaction, &all,
-		&s.LocksWaiting, &oldest, &s.ConnectionsMax, &s.WraparoundAge)
+		&s.LocksWaiting, &oldest, &s.ConnectionsMax, &s.WraparoundAge, &w.CPU, &w.Disk, &w.Lock, &w.Replica)
 	if err != nil {
 		return s, fmt.Errorf("sessions: %w", err)
 	}
 	c.Other = all - c.Active - c.Idle - c.IdleInTransaction
+	w.Other = c.Active - w.CPU - w.Disk - w.Lock - w.Replica
 	s.OldestTransaction = max(time.Duration(oldest*float64(time.Second)), 0)
 	err = conn.QueryRow(ctx, countersSQL).Scan(&s.Commits, &s.Rollbacks, &s.Deadlocks,
 		&s.BlocksRead, &s.BlocksHit, &s.TempBytes, &s.ChecksumFailures)

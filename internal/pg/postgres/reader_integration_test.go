@@ -61,7 +61,7 @@ func TestStats(t *testing.T) {
 		got = mustStats(t, r)
 		return got.LocksWaiting == 1 && got.Connections == Connections{Active: 1, Idle: 1, IdleInTransaction: 1}
 	})
-	if got.ConnectionsMax != 23 || got.OldestTransaction <= 0 || got.WraparoundAge <= 0 {
+	if got.ConnectionsMax != 23 || got.OldestTransaction <= 0 || got.WraparoundAge <= 0 || got.Waits != (Waits{Lock: 1}) {
 		t.Errorf("statistics are %+v", got)
 	}
 	if len(got.Slots) != 1 || got.Slots[0].Name != "s2" || got.Slots[0].Active {

@@ -12,6 +12,8 @@ type Stats struct {
 	ConnectionsMax int // the setting max_connections
 	// LocksWaiting is how many of them wait for a lock.
 	LocksWaiting int
+	// Waits divides the active ones by the kind of wait.
+	Waits Waits
 	// OldestTransaction is the age of the oldest open client transaction, or 0.
 	OldestTransaction time.Duration
 	// WraparoundAge is the age of the oldest unfrozen transaction ID in any database. Near 2^31, PostgreSQL stops accepting writes.
@@ -34,6 +36,9 @@ type Stats struct {
 
 // Connections counts sessions by their state.
 type Connections struct{ Active, Idle, IdleInTransaction, Other int }
+
+// Waits counts active sessions by what they wait for.
+type Waits struct{ CPU, Disk, Lock, Replica, Other int }
 
 // Slot is a replication slot.
 type Slot struct {
