@@ -164,6 +164,26 @@
   const axisSteps = { count: { incrs: steps }, bytes: { incrs: Array.from({ length: 50 }, (_, i) => 2 ** i) } };
   let hour = null; // the latest history response
 
+  // Parts are stacked by painting their running sums over each other, the total first.
+  function columns(chart) {
+    if (!chart.parts) return [chart.values];
+    const sums = [];
+    for (const part of chart.parts) sums.unshift(part.values.map((v, i) => (v == null ? null : v + (sums[0]?.[i] ?? 0))));
+    return sums;
+  }
+
+  // legendOf returns the legend's entries in the order of the columns.
+  const legendOf = (figure) => [...figure.querySelectorAll(".parts li")].reverse();
+
+  function showPartsAtCursor(figure, u) {
+    const i = u.cursor.left < 0 ? null : u.cursor.idx;
+    legendOf(figure).forEach((entry, n) => {
+      const label = entry.querySelector("span"), sum = u.data[n + 1]?.[i];
+      if (i == null) label.textContent = label.dataset.now;
+      else label.textContent = sum == null ? "–" : sum - (u.data[n + 2]?.[i] ?? 0);
+    });
+  }
+
   function plot(figure, chart, times, marks) {
     const style = getComputedStyle(document.documentElement);
     const colour = (name) => style.getPropertyValue("--" + name).trim();
@@ -171,6 +191,8 @@
     const format = units[chart.unit];
     const axis = { stroke: colour("soft"), font: "11px Inter, sans-serif", ticks: { show: false }, gap: 6 };
     const valueLabel = figure.querySelector("b");
+    const line = { stroke: colour("lead"), width: 1.6, fill: colour("lead-tint"), points: { show: false } };
+    const areas = legendOf(figure).map((entry) => ({ width: 0, fill: getComputedStyle(entry, "::before").backgroundColor, points: { show: false } }));
     const u = new uPlot({
       width: container.clientWidth, height: container.clientHeight, padding: [8, 4, 0, 0], legend: { show: false },
       cursor: { y: false, points: { size: 7 }, sync: { key: "hour" }, drag: { x: false, y: false } },
@@ -179,12 +201,13 @@
         { ...axis, size: 24, space: 70, grid: { show: false }, values: (_, all) => all.map((at) => clock(at, all.length > 1 && all[1] - all[0] < 60)) },
         { ...axis, size: 52, space: 32, grid: { stroke: colour("edge"), width: 1 }, ...axisSteps[chart.unit], values: (_, all) => all.map(format) },
       ],
-      series: [{}, { stroke: colour("lead"), width: 1.6, fill: colour("lead-tint"), points: { show: false } }],
+      series: [{}, ...(chart.parts ? areas : [line])],
       hooks: {
         // Show the value under the cursor in place of the current value.
         setCursor: [(u) => {
           const i = u.cursor.idx, v = i == null ? null : u.data[1][i];
           valueLabel.textContent = i == null || u.cursor.left < 0 ? valueLabel.dataset.now || valueLabel.textContent : `${v == null ? "–" : format(v)} at ${clock(u.data[0][i])}`;
+          showPartsAtCursor(figure, u);
         }],
         draw: [(u) => {
           const { ctx } = u, { top, height, left, width } = u.bbox;
@@ -204,7 +227,7 @@
         }],
       },
     }, null, (u, begin) => { u.marks = marks; container.replaceChildren(u.root); begin(); });
-    u.setData([times, chart.values]);
+    u.setData([times, ...columns(chart)]);
     return u;
   }
 
@@ -224,7 +247,7 @@
       const old = plots.get(chart.key);
       if (old && figure.contains(old.root)) {
         old.marks = h.marks;
-        old.setData([h.times, chart.values]);
+        old.setData([h.times, ...columns(chart)]);
       } else {
         plots.set(chart.key, plot(figure, chart, h.times, h.marks));
       }

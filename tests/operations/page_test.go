@@ -12,6 +12,7 @@ import (
 	"pgha/api"
 	"pgha/tests/clustertest"
 	"pgha/tests/testbed"
+	"pgha/tests/wait"
 )
 
 // testWebPage uses a browser to log in, view the status and switch over. The page must keep updating after the host that served
@@ -40,6 +41,7 @@ func (r *testRig) testWebPage(t *testing.T, w *testbed.Writer) {
 		t.Errorf("the page has asked %v", hosts)
 	}
 	b.checkLayouts("healthy")
+	r.checkWaitChart(t, b)
 
 	// The password grants read-only access. Actions need a link issued on a data node.
 	b.click("Switch over")
@@ -81,4 +83,25 @@ func (r *testRig) testWebPage(t *testing.T, w *testbed.Writer) {
 	if !runAction(b, chromedp.Evaluate[bool](`document.getElementById("away").hidden`)) {
 		t.Error("the page still says that its node does not answer")
 	}
+}
+
+// lockIsDrawn is a script that looks for the legend's colour of lock waits in the chart.
+const lockIsDrawn = `(() => {
+	const figure = document.querySelector('[data-chart="active"]'), canvas = figure.querySelector("canvas");
+	if (!canvas) return false;
+	const colour = getComputedStyle(figure.querySelector(".wait-lock"), "::before").backgroundColor;
+	const p = canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height).data;
+	return p.some((_, i) => i % 4 === 0 && p[i + 3] === 255 && "rgb(" + p.slice(i, i + 3).join(", ") + ")" === colour);
+})()`
+
+// checkWaitChart needs the primary's page to be open.
+func (r *testRig) checkWaitChart(t *testing.T, b *browser) {
+	lock := startLockWait(t, r.Cluster)
+	b.awaitText(".wait-lock", "Lock 1")
+	wait.Until(t, "the lock wait in the chart", func() bool { return runAction(b, chromedp.Evaluate[bool](lockIsDrawn)) })
+	if strings.Contains(runAction(b, chromedp.Evaluate[string](`document.documentElement.outerHTML`)), "pg_advisory") {
+		t.Error("the page contains a query")
+	}
+	b.checkLayouts("waits")
+	lock.terminateBlocker(t, r.Cluster)
 }

@@ -12,6 +12,7 @@ import (
 // chart is the heading of a chart of the last hour, with the current value.
 type chart struct {
 	Key, Title, Now string
+	Parts           []chart // the legend
 }
 
 // chartSpec defines how a chart is derived from samples.
@@ -29,6 +30,32 @@ var chartSpecs = []chartSpec{
 	{"beat", "Lease renewal latency", "ms", func(s api.Sample) float64 { return s.BeatMS }},
 }
 
+// chartParts lists the stacked parts of a chart, lowest first. A part's key names its colour in the style sheet.
+var chartParts = map[string][]chartSpec{"active": {
+	waitSpec("wait-cpu", "CPU", func(w api.Waits) int { return w.CPU }),
+	waitSpec("wait-disk", "Disk", func(w api.Waits) int { return w.Disk }),
+	waitSpec("wait-replica", "Replica", func(w api.Waits) int { return w.Replica }),
+	waitSpec("wait-other", "Other", func(w api.Waits) int { return w.Other }),
+	waitSpec("wait-lock", "Lock", func(w api.Waits) int { return w.Lock }),
+}}
+
+func waitSpec(key, title string, count func(api.Waits) int) chartSpec {
+	return chartSpec{key, title, "count", func(s api.Sample) float64 {
+		if s.Active < 0 {
+			return -1
+		}
+		return float64(count(s.Waits))
+	}}
+}
+
+func (c chartSpec) heading(last api.Sample) chart {
+	out := chart{Key: c.key, Title: c.title, Now: formatValue(c.value(last), c.unit)}
+	for _, part := range chartParts[c.key] {
+		out.Parts = append(out.Parts, part.heading(last))
+	}
+	return out
+}
+
 // buildCharts returns the charts that have data.
 func buildCharts(samples []api.Sample) []chart {
 	var out []chart
@@ -38,7 +65,7 @@ func buildCharts(samples []api.Sample) []chart {
 			known = known || c.value(s) >= 0
 		}
 		if known {
-			out = append(out, chart{c.key, c.title, formatValue(c.value(samples[len(samples)-1]), c.unit)})
+			out = append(out, c.heading(samples[len(samples)-1]))
 		}
 	}
 	return out
@@ -66,9 +93,23 @@ type chartData struct {
 }
 
 type chartSeries struct {
-	Key    string     `json:"key"`
-	Unit   string     `json:"unit"`
-	Values []*float64 `json:"values"` // null if unknown
+	Key    string        `json:"key"`
+	Unit   string        `json:"unit"`
+	Values []*float64    `json:"values"` // null if unknown
+	Parts  []chartSeries `json:"parts,omitempty"`
+}
+
+func (c chartSpec) series(samples []api.Sample) chartSeries {
+	out := chartSeries{Key: c.key, Unit: c.unit, Values: make([]*float64, len(samples))}
+	for i, s := range samples {
+		if v := c.value(s); v >= 0 {
+			out.Values[i] = &v
+		}
+	}
+	for _, part := range chartParts[c.key] {
+		out.Parts = append(out.Parts, part.series(samples))
+	}
+	return out
 }
 
 // buildChartData converts samples to columns.
@@ -78,16 +119,7 @@ func buildChartData(samples []api.Sample, g *api.GateStatus) chartData {
 		out.Times = append(out.Times, s.At.Unix())
 	}
 	for _, c := range chartSpecs {
-		d := chartSeries{Key: c.key, Unit: c.unit, Values: []*float64{}}
-		for _, s := range samples {
-			v := c.value(s)
-			if v < 0 {
-				d.Values = append(d.Values, nil)
-			} else {
-				d.Values = append(d.Values, &v)
-			}
-		}
-		out.Charts = append(out.Charts, d)
+		out.Charts = append(out.Charts, c.series(samples))
 	}
 	if g != nil {
 		for _, f := range g.Failovers {

@@ -167,6 +167,20 @@ func TestChartData(t *testing.T) {
 	}
 }
 
+func TestChartDividesSessionsByWait(t *testing.T) {
+	samples := []api.Sample{{Active: -1}, {Active: 15, Waits: api.Waits{CPU: 1, Disk: 2, Replica: 3, Other: 4, Lock: 5}}}
+	var legend []string
+	for i, part := range buildCharts(samples)[1].Parts {
+		legend = append(legend, part.Title+" "+part.Now)
+		if values := buildChartData(samples, nil).Charts[1].Parts[i].Values; values[0] != nil || *values[1] != float64(i+1) {
+			t.Errorf("%s has the values %v and %v", part.Title, values[0], *values[1])
+		}
+	}
+	if got := strings.Join(legend, ", "); got != "CPU 1, Disk 2, Replica 3, Other 4, Lock 5" {
+		t.Errorf("legend: %s", got)
+	}
+}
+
 func TestAdviceShowsSeverity(t *testing.T) {
 	s := healthy()
 	s.Conditions = api.Conditions{api.LostSlot("n1", "cdc")}
