@@ -21,13 +21,16 @@ func topCommand() *cli.Command {
 		Name:        "top",
 		Usage:       "show sessions, lock waits and slow queries; cancel or terminate a session",
 		Description: "Run it as root on a data node. In a terminal, the list of sessions refreshes every two seconds.",
-		UsageText:   "pgha top\npgha top --queries --sort mean\npgha top --terminate 4711",
+		UsageText:   "pgha top\npgha top --queries --sort mean\npgha top --since 1h\npgha top --at 03:12\npgha top --terminate 4711",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "node", Usage: "use the data node `NAME`", DefaultText: "the primary"},
 			&cli.BoolFlag{Name: "once", Usage: "print the sessions once, also in a terminal"},
 			&cli.BoolFlag{Name: "all", Usage: "include the sessions and queries of pgha and Patroni"},
 			&cli.BoolFlag{Name: "queries", Usage: "print the 50 slowest queries"},
 			&cli.StringFlag{Name: "sort", Value: "total", Usage: "sort --queries by `COLUMN`: total, mean, max or calls"},
+			&cli.StringFlag{Name: "at", Usage: "print all data nodes' active sessions at `TIME`, such as 15:04, or 10m for ten minutes ago"},
+			&cli.StringFlag{Name: "since", Usage: "summarize all data nodes' load since `TIME` by wait, query and user"},
+			&cli.StringFlag{Name: "until", Usage: "end the period of --since at `TIME`", DefaultText: "now"},
 			&cli.StringFlag{Name: "cancel", Usage: "cancel the running query of the session `PID`"},
 			&cli.StringFlag{Name: "terminate", Usage: "close the session `PID` and roll back its transaction"},
 			yesFlag, jsonFlag, dryRunFlag,
@@ -40,6 +43,8 @@ func runTop(c *cli.Context) error {
 	req := api.TopRequest{Node: c.String("node"), All: c.Bool("all")}
 	signals, queries := c.IsSet("cancel") || c.IsSet("terminate"), c.Bool("queries")
 	switch {
+	case c.IsSet("at") || c.IsSet("since") || c.IsSet("until"):
+		return runTopHistory(c)
 	case signals && queries || c.IsSet("cancel") && c.IsSet("terminate"):
 		return errors.New("--queries, --cancel and --terminate exclude each other: use one of them")
 	case c.IsSet("sort") && !queries:

@@ -24,6 +24,7 @@ func TestTop(t *testing.T) {
 	c.Scenario(t, "privacy", func(t *testing.T) { checkQueryStaysPrivate(t, c) })
 	c.Scenario(t, "usage", func(t *testing.T) { checkUsageInStatus(t, c) })
 	c.Scenario(t, "queries", func(t *testing.T) { checkSlowQueries(t, c) })
+	c.Scenario(t, "history", func(t *testing.T) { checkHistoryAfterFailover(t, c) })
 	c.Scenario(t, "no free slot", func(t *testing.T) { checkTopWithoutSlots(t, c) })
 }
 
@@ -73,6 +74,12 @@ func checkTopRefusals(t *testing.T, c *clustertest.Cluster) {
 	c.MustFail(t, lock.replica, []string{"top", "--terminate", "-1"}, "not a PID")
 	c.MustFail(t, lock.replica, []string{"top", "--terminate", lock.blockerPID}, "--yes")
 	c.MustFail(t, lock.replica, []string{"top", "--cancel", lock.blockerPID, "--yes"}, "runs no query")
+	c.MustFail(t, "witness", []string{"top", "--since", "1h"}, "witness")
+	c.MustFail(t, lock.replica, []string{"top", "--at", "noon"}, "not a time")
+	c.MustFail(t, lock.replica, []string{"top", "--at", "2999-01-01"}, "in the future")
+	c.MustFail(t, lock.replica, []string{"top", "--at", "1h", "--since", "2h"}, "either")
+	c.MustFail(t, lock.replica, []string{"top", "--since", "1h", "--until", "2h"}, "must be later")
+	c.MustFail(t, lock.replica, []string{"top", "--at", "1h", "--terminate", lock.blockerPID, "--yes"}, "only to the present")
 	sender := c.Query(t, lock.primary, "SELECT min(pid) FROM pg_stat_replication")
 	c.MustFail(t, lock.replica, []string{"top", "--terminate", sender, "--yes"}, "belongs to pgha")
 	c.MustRun(t, lock.replica, "top", "--terminate", lock.blockerPID, "--dry-run")
@@ -85,6 +92,7 @@ func checkQueryStaysPrivate(t *testing.T, c *clustertest.Cluster) {
 	if out := c.MustRun(t, lock.replica, "top", "--json"); !strings.Contains(out, privateText) || strings.Contains(out, "Patroni") {
 		t.Errorf("pgha top --json must show the client's session, and not Patroni's: %s", out)
 	}
+	lock.awaitSample(t, c)
 	finding := c.AwaitFinding(t, "witness", "lock-waits", doctor.Warning, "session "+lock.blockerPID)
 	outputs := c.SupportBundle(t, lock.primary)
 	outputs["doctor"] = fmt.Sprint(finding)
@@ -94,7 +102,7 @@ func checkQueryStaysPrivate(t *testing.T, c *clustertest.Cluster) {
 		return strings.Contains(outputs["events"], "terminated session "+lock.blockerPID)
 	})
 	for name, text := range outputs {
-		if strings.Contains(text, privateText) {
+		if strings.Contains(text, privateText) || strings.HasSuffix(name, "Z.gz") { // a file of samples is compressed
 			t.Errorf("%s contains the query", name)
 		}
 	}

@@ -3,11 +3,13 @@ package sessions
 import (
 	"context"
 	"net/http"
+	"path/filepath"
 
 	"pgha/api"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
 	"pgha/internal/ops"
+	"pgha/internal/pg/postgres"
 )
 
 // Feature declares the list of sessions, and the operation that cancels a query or terminates a session.
@@ -33,5 +35,21 @@ func Feature(n *node.Node, local *programs.Manager, borrow Borrow) ops.Feature {
 			registerTasks(n, borrow)
 			clientsTask.Register(n, func(ctx context.Context, _ node.None) (map[string]string, error) { return listClients(ctx, local) })
 		},
+	}
+}
+
+// HistoryFeature declares the recording of active sessions, and the requests for the past. probe returns the local server's last state.
+func HistoryFeature(n *node.Node, probe func() postgres.Probe) ops.Feature {
+	samples := &store{dir: filepath.Join(n.Paths.Lib, "sessions"), maxBytes: maxStoreBytes}
+	r := &recorder{n: n, probe: probe, store: samples}
+	return ops.Feature{
+		Endpoints: []node.Endpoint{
+			node.Operator.Allow("POST "+api.PathTopHistory,
+				api.Answers(func(ctx context.Context, in api.TopHistoryRequest) (api.TopHistory, error) {
+					return askDataNodes(ctx, n, in)
+				})),
+		},
+		Tasks:    func() { historyTask.Register(n, samples.answer) },
+		DataJobs: r.jobs(),
 	}
 }

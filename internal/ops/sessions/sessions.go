@@ -1,4 +1,5 @@
 // Package sessions serves pgha top. It needs no quorum. Query texts go only to the local socket and to other data nodes.
+// Each data node also records its active sessions, without literals, in files that only root can read.
 package sessions
 
 import (
@@ -6,7 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -22,6 +22,7 @@ const (
 	timeout = 20 * time.Second
 	// maxListBytes keeps a response below the limit of the API client.
 	maxListBytes = 3 << 20
+	noAccess     = "has no access to sessions and queries"
 )
 
 var (
@@ -58,7 +59,7 @@ func signalSession(ctx context.Context, n *node.Node, r *ops.Run, in api.SignalR
 
 // runOn runs a task on the named data node, or on the last known primary.
 func runOn[In, Out any](ctx context.Context, n *node.Node, name string, task node.Task[In, Out], in In) (out Out, err error) {
-	if err := n.RequireDataNode("has no access to sessions and queries"); err != nil {
+	if err := n.RequireDataNode(noAccess); err != nil {
 		return out, err
 	}
 	if name = cmp.Or(name, n.World().View.Leader); name == "" {
@@ -144,7 +145,7 @@ func summarize(all []activity.Session, in api.TopRequest) api.Top {
 		if client {
 			t.Connections++
 		}
-		if len(s.BlockedBy) > 0 || strings.HasPrefix(s.Wait, "Lock:") {
+		if s.WaitsForLock() {
 			t.Waiting++
 		} else if client && s.State == "active" && !s.Internal {
 			t.Active++

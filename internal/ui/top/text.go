@@ -17,17 +17,25 @@ import (
 
 // Lines returns a summary, the remedy for the worst blocker, and the table of sessions or queries.
 func Lines(t api.Top) []string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s (%s): %d of %d connections, %d active, %d waiting for a lock\n",
-		t.Node, t.Role, t.Connections, t.MaxConnections, t.Active, t.Waiting)
+	lines := []string{summaryLine(t)}
 	if len(t.Sessions) > 0 && t.Sessions[0].Blocks > 0 && !t.Sessions[0].Internal {
 		s := t.Sessions[0]
 		remedy := fmt.Sprintf("pgha top --node %s --terminate %d", t.Node, s.PID)
 		if s.PID == 0 {
 			remedy = "run COMMIT PREPARED or ROLLBACK PREPARED in its database"
 		}
-		fmt.Fprintf(&b, "  -> to release the locks of the first row: %s\n", remedy)
+		lines = append(lines, "  -> to release the locks of the first row: "+api.Printable(remedy))
 	}
+	return append(lines, tableLines(t)...)
+}
+
+func summaryLine(t api.Top) string {
+	return api.Printable(fmt.Sprintf("%s (%s): %d of %d connections, %d active, %d waiting for a lock",
+		t.Node, t.Role, t.Connections, t.MaxConnections, t.Active, t.Waiting))
+}
+
+func tableLines(t api.Top) []string {
+	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 4, 2, ' ', 0)
 	if t.Queries != nil {
 		fmt.Fprintln(w, "\nTOTAL\tCALLS\tMEAN\tMAX\tROWS\tUSER@DATABASE\tQUERY")
