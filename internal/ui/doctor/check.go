@@ -65,8 +65,8 @@ func combine(vs ...verdict) verdict {
 
 // Checks returns all checks, in the order in which findings are shown.
 func Checks() []Check {
-	return slices.Concat(clusterChecks, postgresChecks, statusChecks, backupChecks, recoveryChecks, dependencyChecks, durabilityChecks,
-		networkChecks, certificateChecks, hostChecks, systemChecks)
+	return slices.Concat(clusterChecks, postgresChecks, adviceChecks, statusChecks, backupChecks, recoveryChecks, dependencyChecks,
+		durabilityChecks, networkChecks, certificateChecks, hostChecks, systemChecks)
 }
 
 // Find returns a check by its id.

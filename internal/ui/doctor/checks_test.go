@@ -25,7 +25,7 @@ type checkCase struct {
 }
 
 var checkCases = slices.Concat(clusterCases, postgresCases, statusCases, backupCases, dependencyCases, durabilityCases,
-	networkCases, certificateCases, hostCases, systemCases)
+	networkCases, certificateCases, hostCases, systemCases, adviceCases)
 
 // TestCheckFindings also requires a case with a finding for every check.
 func TestCheckFindings(t *testing.T) {

@@ -63,6 +63,7 @@ var sources = []source{
 	{srcHarden, false, 4 * time.Second, readHarden},
 	{srcFiles, false, 4 * time.Second, readFiles},
 	{srcPostgres, true, 4 * time.Second, readPostgres},
+	{srcAdvice, true, 7 * time.Second, readAdvice},
 	{srcProxy, true, 2 * time.Second, readProxy},
 	{srcRepository, true, 7 * time.Second, readRepository},
 	{srcCerts, false, 2 * time.Second, readCertificates},

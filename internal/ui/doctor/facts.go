@@ -57,6 +57,7 @@ type Facts struct {
 	Drift    []string          `json:"drift"` // changes since pgha harden
 	Files    Files             `json:"files"`
 	Postgres Postgres          `json:"postgres"`
+	Advice   Advice            `json:"advice,omitzero"`
 	Proxy    []ProxyServer     `json:"proxy"`
 	Store    api.StoreLook     `json:"store"`
 	Certs    []api.CertReport  `json:"certs"`
