@@ -44,6 +44,7 @@ type Manager struct {
 	state           *ops.StoredState[api.UpdateRun]
 	rebootRequested atomic.Pointer[time.Time]
 	bootIDMu        sync.Mutex
+	workSeen        time.Time // when advanceJob last waited for running work
 }
 
 // New returns a Manager. It starts no background work.
@@ -129,7 +130,7 @@ func (m *Manager) advance(ctx context.Context, runner *ops.Runner) error {
 		}
 		next, act = decideStep(run, o)
 	}
-	if act == actionWait {
+	if act == actionWait || mayWaitForWork(run, next, act, o) && m.waitsForWork(ctx) {
 		return nil
 	}
 	if act == actionStore {

@@ -8,6 +8,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/ops/switchover"
 )
 
 // prepareReboot returns a rolling reboot and the revision that it replaces, or a refusal.
@@ -45,6 +46,7 @@ func (m *Manager) planReboot(ctx context.Context, _ *node.Node, _ struct{}) (api
 		p.Steps = append(p.Steps, name+" reboots; the next host waits until the cluster is healthy.")
 	}
 	p.Steps = append(p.Steps, r.Nodes[last]+" switches the primary over, and reboots.")
+	p.Steps = append(p.Steps, switchover.DescribeEndedWork(ctx, m.n, m.n.DataNodes()...)...)
 	return p, nil
 }
 

@@ -3,6 +3,7 @@ package restart
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"pgha/api"
@@ -16,7 +17,24 @@ func planRestart(ctx context.Context, n *node.Node, req api.RestartRequest) (api
 		return api.Plan{}, err
 	}
 	p, err := decideRestart(o, req)
-	return p.describe(o), err
+	plan := p.describe(o)
+	if err == nil {
+		plan.Steps = append(plan.Steps, switchover.DescribeEndedWork(ctx, n, p.disconnectedNodes(o)...)...)
+	}
+	return plan, err
+}
+
+// disconnectedNodes returns the nodes whose sessions end. The readers of a replica are disconnected when it is promoted.
+func (p restartPlan) disconnectedNodes(o restartObservation) []string {
+	names := slices.Concat(p.replicas, p.replicasAfter)
+	if p.primary != "" {
+		names = append(names, p.primary)
+	}
+	if to, err := switchover.Decide(o.Observation, ""); p.primary != "" && p.switchOver && err == nil {
+		names = append(names, to)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 func (p restartPlan) describe(o restartObservation) api.Plan {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -40,7 +41,7 @@ func planSwitchover(ctx context.Context, n *node.Node, req api.SwitchoverRequest
 		return api.Plan{}, err
 	}
 	p := api.SwitchoverPlan(o.Leader, to)
-	p.Steps = append(first, p.Steps...)
+	p.Steps = slices.Concat(first, p.Steps, DescribeEndedWork(ctx, n, o.Leader, to))
 	p.Warning = strings.Join(o.warnings(to, n.World().Settings.Pooler), ". ")
 	return p, nil
 }

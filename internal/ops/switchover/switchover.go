@@ -24,6 +24,11 @@ func switchover(ctx context.Context, n *node.Node, o *ops.Run, req api.Switchove
 	case !req.At.IsZero():
 		return scheduleSwitchover(ctx, n, o, req)
 	}
+	// Only an operator's switchover takes the time: the others may be leaving a failing host.
+	work, _ := RunningWork(ctx, n, n.World().View.Leader)
+	for _, w := range work[:min(len(work), maxListedWork)] {
+		o.Report("a switchover ends %s", w)
+	}
 	if req.Target != "" && len(n.DataNodes()) > 2 {
 		if seen, _, err := Observe(ctx, n); err == nil && seen.NeedsAppointment(req.Target) {
 			return AppointAndExecute(ctx, n, o, req.Target)
