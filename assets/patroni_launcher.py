@@ -978,6 +978,7 @@ PATCHES = (
     Patch('pgha_crash.install', SLOWER),
     Patch('pgha_rewind.recheck_while_behind'),
     Patch('pgha_rewind.deliver_shutdown_checkpoint', 'may need a rewind after a switchover to another site'),
+    Patch('pgha_walsender.install'),
     Patch('pgha_rewind.copy_if_slots_are_full'),
     Patch('pgha_damage.install'),
     Patch('pgha_strict.install'),

@@ -7,7 +7,9 @@ import ssl
 import struct
 import tempfile
 import threading
-from typing import Any, Callable, Iterator
+from typing import Any, Callable, Iterator, Optional
+
+from pgha_walsender import Translator, message
 
 logger = logging.getLogger(__name__)
 
@@ -17,7 +19,7 @@ TCP_USER_TIMEOUT = getattr(socket, 'TCP_USER_TIMEOUT')  # unknown to the mypy of
 Editor = Callable[[bytes, bytes], bytes]
 
 
-def connect(source: dict[str, Any]) -> socket.socket:
+def connect(source: dict[str, Any]) -> ssl.SSLSocket:
     """Opens a TLS connection with the certificate checks of libpq and the timeouts of pgha_transfer.KEEPALIVES."""
     if source.get('sslcrl') or source.get('sslcrldir'):
         raise ValueError('the relay does not check revocation lists')
@@ -39,28 +41,35 @@ def connect(source: dict[str, Any]) -> socket.socket:
 
 
 def receive(client: socket.socket, size: int) -> bytes:
-    data = b''
+    data = bytearray()
     while len(data) < size:
         part = client.recv(size - len(data))
         if not part:
             raise EOFError
         data += part
-    return data
+    return bytes(data)
 
 
-def forward(listener: socket.socket, server: socket.socket, edit: Editor) -> None:
+def receive_body(peer: socket.socket) -> bytes:
+    return receive(peer, int.from_bytes(receive(peer, 4), 'big') - 4)
+
+
+def forward(listener: socket.socket, server: ssl.SSLSocket, edit: Editor, translator: Optional[Translator]) -> None:
     """Uses one thread for both directions, so the client must read each result before it sends the next query."""
     def forward_message(kind: bytes) -> None:
-        body = edit(kind, receive(client, int.from_bytes(receive(client, 4), 'big') - 4))
-        server.sendall(kind + struct.pack('!I', len(body) + 4) + body)
+        body = edit(kind, receive_body(client))
+        server.sendall(translator.to_server(kind, body) if translator else message(kind, body))
 
     try:
         with contextlib.suppress(EOFError), listener, listener.accept()[0] as client:
             forward_message(b'')  # the startup message has no type
             while True:
-                if client in select.select([client, server], [], [])[0]:
+                if not server.pending() and client in select.select([client, server], [], [])[0]:
                     forward_message(receive(client, 1))
-                elif data := server.recv(1 << 16):  # more than a TLS record, so no decrypted data stays hidden from select
+                elif translator:
+                    kind = receive(server, 1)
+                    client.sendall(translator.to_client(kind, receive_body(server)))
+                elif data := server.recv(1 << 16):
                     client.sendall(data)
                 else:
                     return
@@ -74,7 +83,8 @@ def relay(source: dict[str, Any], edit: Editor) -> Iterator[dict[str, Any]]:
     with tempfile.TemporaryDirectory() as directory, socket.socket(socket.AF_UNIX) as listener, connect(source) as server:
         listener.bind('%s/.s.PGSQL.%s' % (directory, source['port']))
         listener.listen()
-        thread = threading.Thread(target=forward, args=(listener, server, edit), daemon=True)
+        translator = Translator() if source.get('replication') else None
+        thread = threading.Thread(target=forward, args=(listener, server, edit, translator), daemon=True)
         thread.start()
         try:
             yield dict({key: source[key] for key in ('port', 'user', 'dbname', 'target_session_attrs') if key in source}, host=directory)

@@ -45,7 +45,8 @@ def parse_lsn(text: str) -> int:
 def choose_segments(rewind: Any, source: dict[str, Any], timeline: int, size: int) -> tuple[list[str], list[str]]:
     """Returns the local segments to keep and the primary's unwritten segments. Streaming delivers all later WAL."""
     kept, connection = [], import_module('patroni.postgresql.connection')
-    with connection.get_connection_cursor(connect_timeout=3, options='-c statement_timeout=5000', **source) as cursor:
+    options = '-c statement_timeout=5000 -c search_path=pg_catalog'
+    with connection.get_connection_cursor(connect_timeout=3, options=options, **source) as cursor:
         for path in Path(rewind._postgresql.wal_dir).iterdir():
             if not (SEGMENT.fullmatch(path.name) and is_common(path.name, size, rewind.primary_history, timeline)):
                 continue
@@ -87,6 +88,18 @@ def edit_query(kind: bytes, body: bytes, hidden: list[str]) -> bytes:
     return body
 
 
+def rewind_without_reuse(rewind: Any, pg_rewind: Any, source: Any) -> bool:
+    """Runs pg_rewind directly, unless the source is a WAL sender, which needs the relay's translation."""
+    if 'replication' not in source:
+        return bool(pg_rewind(rewind, source))
+    try:
+        with relay(source, lambda _, body: body) as local:
+            return bool(pg_rewind(rewind, local))
+    except (OSError, ValueError) as e:
+        logger.warning('pgha: cannot rewind through a WAL sender: %r', e)
+        return False
+
+
 def rewind_with_reuse(rewind: Any, pg_rewind: Any, source: Any, timeline: int) -> bool:
     """Runs pg_rewind through the relay, or directly if the preparation fails. The local WAL must reach the fork."""
     server = rewind._postgresql
@@ -99,7 +112,7 @@ def rewind_with_reuse(rewind: Any, pg_rewind: Any, source: Any, timeline: int) -
         except Exception as e:
             logger.warning('pgha: pg_rewind fetches all WAL of the primary: %r', e)
             stack.close()
-            return bool(pg_rewind(rewind, source))
+            return rewind_without_reuse(rewind, pg_rewind, source)
         succeeded = pg_rewind(rewind, local)
     logger.info('pgha: the rewind from %s skipped %d common and %d unwritten WAL segments', source['host'], len(kept), len(unwritten))
     return bool(succeeded)

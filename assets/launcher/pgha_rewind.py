@@ -11,9 +11,10 @@ from typing import Any, Optional
 
 import pgha_unfinished as unfinished
 from pgha_durable import fsync
-from pgha_reuse import links_directory, rewind_with_reuse
+from pgha_reuse import links_directory, rewind_with_reuse, rewind_without_reuse
 from pgha_timeline import rule
 from pgha_transfer import report
+from pgha_walsender import is_refused_login
 
 logger = logging.getLogger(__name__)
 
@@ -179,12 +180,18 @@ def guarded_rewind(ha: Any, pg_rewind: Any, source: Any) -> bool:
     if hidden:
         logger.warning('pgha: pg_rewind cannot find where the restore left timeline %s, so the primary is copied', timeline)
         return False
-    begin_rewind(server.data_dir)
-    if 0 < fork <= (lsn or 0) and not restored:
-        succeeded = rewind_with_reuse(rewind, pg_rewind, source, timeline)
+
+    def rewind_from(login: Any) -> bool:
+        if restored or not 0 < fork <= (lsn or 0):
+            return rewind_without_reuse(rewind, pg_rewind, login)
+        result = rewind_with_reuse(rewind, pg_rewind, login, timeline)
         fsync(server.wal_dir)
-    else:
-        succeeded = pg_rewind(rewind, source)
+        return result
+
+    begin_rewind(server.data_dir)
+    succeeded = rewind_from(source)
+    if not succeeded and not server.cancellable.is_cancelled and is_refused_login(server.cancellable.last_error):
+        succeeded = rewind_from(dict(source, replication='database'))  # pg_rewind changes nothing before its login
     if succeeded or not unfinished.half_rewound(server.data_dir):
         unfinished.unmark(server.data_dir)  # a successful transfer has synced the data
     if succeeded or restored:  # the operator has asked to replace this data, and the restore keeps the primary's

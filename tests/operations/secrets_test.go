@@ -207,7 +207,7 @@ func (r *testRig) checkRolesRepaired(t *testing.T, leader string) {
 		out, err := r.Pgha(t.Context(), leader, "psql", "-X", "-A", "-t", "-c",
 			"SELECT rolname, rolcanlogin, rolreplication, rolcreatedb, rolpassword IS NULL, rolsuper OR has_function_privilege(oid, 'pg_read_binary_file(text)', 'EXECUTE')"+
 				" FROM pg_authid WHERE rolname IN ('replicator', 'rewinder') ORDER BY 1")
-		if err == nil && strings.TrimSpace(out) != "replicator|t|t|f|t|f\nrewinder|t|f|f|t|t" {
+		if err == nil && strings.TrimSpace(out) != "replicator|t|t|f|t|f\nrewinder|t|t|f|t|t" {
 			err = fmt.Errorf("they are %s", out)
 		}
 		return err

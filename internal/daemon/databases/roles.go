@@ -117,6 +117,9 @@ func (m *Manager) repairRoles(ctx context.Context, c *pgx.Conn) error {
 			m.n.Log.Info("created a database role", "role", patroni.MonitorUser)
 			continue
 		}
+		if f == patroni.RewindUser+" may not replicate" { // as Patroni and earlier versions create it
+			continue
+		}
 		m.n.Event(api.EventSecrets, m.n.Config.Name, api.ActorPgha, "one of pgha's database roles was changed by hand: %s; reverted", f)
 	}
 	return nil

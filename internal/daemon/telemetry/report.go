@@ -104,7 +104,7 @@ func (t *Telemetry) reportDataNode(ctx context.Context, r *api.Report) {
 		r.Postgres.NotStreaming = p.Kind == postgres.Recovery && !p.Streaming
 		if r.Postgres.NotStreaming || p.Kind == postgres.Starting { // a rewound replica needs WAL before it accepts a connection
 			log := postgres.NewestLogTail(t.Paths.LogFiles().Postgres)
-			r.Postgres.Astray = postgres.StuckReplicaReason(log, time.Now())
+			r.Postgres.Astray = t.parts.Databases.ExplainStuckReplica(postgres.StuckReplicaReason(log, time.Now()))
 			r.Postgres.StreamError = api.Printable(postgres.StreamError(log, time.Now()))
 		}
 	}

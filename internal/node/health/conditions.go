@@ -8,6 +8,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
+	"pgha/internal/pg/patroni"
 )
 
 // clusterConditions returns the conditions that make a serving cluster degraded, most urgent first.
@@ -60,6 +61,9 @@ func memberConditions(o observation, m api.MemberStatus) (out api.Conditions) {
 	}
 	needsSyncReplica := !o.async && !m.Remote && !hasSyncReplica(o.members)
 	switch {
+	case m.Astray == patroni.NoSlotForRewind:
+		const remedy = "close some client connections, and it rejoins by itself; pgha top lists them"
+		return append(out, api.CodeReplicaNotStreaming.New(m.Name+" cannot rejoin"+api.Paren(m.Astray), remedy).On(m.Name))
 	case m.Astray != "":
 		message := m.Name + " cannot follow the primary any more" + api.Paren(m.Astray)
 		return append(out, api.CodeReplicaDiverged.New(message, "pgha reinit "+m.Name).On(m.Name))

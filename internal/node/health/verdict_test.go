@@ -6,6 +6,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
+	"pgha/internal/pg/patroni"
 )
 
 func healthyObservation() observation {
@@ -124,6 +125,8 @@ func TestAssess(t *testing.T) {
 			false, "n2 is not in sync yet", "wait until n2", false},
 		{"replica astray", func(o *observation) { o.members[1].Sync = false; o.members[1].Astray = "its WAL is gone" },
 			api.Degraded, false, "n2 is not in sync yet", "n2 cannot follow the primary any more (its WAL is gone): pgha reinit n2", false},
+		{"no slot for a rewind", func(o *observation) { o.members[1].Sync = false; o.members[1].Astray = patroni.NoSlotForRewind },
+			api.Degraded, false, "n2 is not in sync yet", "for a rewind): close some client connections", false},
 		{"replica tagged", func(o *observation) { o.members[1].NoFailover = true }, api.Degraded, false, "nofailover", "", true},
 		{"replica stopped, paused", func(o *observation) { o.paused, o.members[1].Postgres, o.members[1].State = true, "", "stopped" },
 			api.Degraded, false, "not a running replica", "PostgreSQL is not running on n2 (stopped): pgha resume starts it", false},

@@ -189,7 +189,7 @@ func (n *node) testRoleSQL(t *testing.T) {
 		return found
 	}
 	// testLogins set the password.
-	if got := drift(); got != "replicator has a password; pgha_monitor does not exist" {
+	if got := drift(); got != "replicator has a password; rewinder may not replicate; pgha_monitor does not exist" {
 		t.Errorf("after Patroni's bootstrap the query finds %q", got)
 	}
 	for _, sql := range RoleSQL() {
@@ -201,7 +201,7 @@ func (n *node) testRoleSQL(t *testing.T) {
 		{"ALTER ROLE replicator NOREPLICATION", "replicator may not replicate"},
 		{"ALTER ROLE replicator SUPERUSER", "replicator is a superuser"},
 		{"ALTER ROLE rewinder NOLOGIN", "rewinder may not log in"},
-		{"ALTER ROLE rewinder REPLICATION", "rewinder may replicate"},
+		{"ALTER ROLE pgha_monitor REPLICATION", "pgha_monitor may replicate"},
 		{"ALTER ROLE rewinder CREATEROLE", "rewinder has unnecessary privileges"},
 		{"ALTER ROLE rewinder CONNECTION LIMIT 0", "rewinder has a connection limit"},
 		{"REVOKE EXECUTE ON FUNCTION pg_stat_file(text, boolean) FROM rewinder",
@@ -246,7 +246,7 @@ func (n *node) testRoleSQL(t *testing.T) {
 	var roles string
 	must.Succeed(t, conn.QueryRow(t.Context(), `SELECT string_agg(format('%s %s %s %s', rolname, rolsuper, rolreplication, rolpassword IS NULL), '; ' ORDER BY rolname)
 		FROM pg_authid WHERE rolname IN ('replicator', 'rewinder')`).Scan(&roles))
-	if want := "replicator f t t; rewinder f f t"; roles != want {
+	if want := "replicator f t t; rewinder f t t"; roles != want {
 		t.Errorf("roles are %q, want %q", roles, want)
 	}
 }

@@ -6,9 +6,11 @@ import "testing"
 
 func TestRewindReusesLocalWAL(t *testing.T) {
 	for name, want := range map[string]string{
-		"reuse":       "kept: True, fetched unwritten: False",
-		"no-links":    "kept: False, fetched unwritten: True",
-		"interrupted": "damage is detected: True",
+		"reuse":         "kept: True, fetched unwritten: False",
+		"no-links":      "kept: False, fetched unwritten: True",
+		"full":          "kept: True, fetched unwritten: False",
+		"full-no-links": "kept: False, fetched unwritten: True",
+		"interrupted":   "damage is detected: True",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

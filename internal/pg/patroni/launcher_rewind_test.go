@@ -37,7 +37,7 @@ def case(name: str, sync: bool = True, keep_below: int = 0, system: str = '7', o
     node = rewind.ha = Mock(state_handler=server, _rewind=rewind, is_synchronous_mode=lambda: sync)
     node.cluster.initialize, node.cluster.config.data = '7', {'pgha_timelines': {'system': system, 'keep_below': keep_below}}
     rewind.ran, rewind.outcome, rewind.primary_history = False, outcome, [[1, 100, 'before 2020-01-01'], [2, 500, reason], *later]
-    rewind._conn_kwargs, rewind.check_leader_is_not_in_recovery = Mock(), Mock()
+    rewind._conn_kwargs, rewind.check_leader_is_not_in_recovery = Mock(return_value={}), Mock()
     rewind.check_leader_has_run_checkpoint = lambda source: None
     rewind._get_local_timeline_lsn_from_controldata = lambda: state
     with patch('shutil.disk_usage', lambda path: Mock(free=free)):

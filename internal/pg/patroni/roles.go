@@ -6,6 +6,9 @@ import (
 	"strings"
 )
 
+// NoSlotForRewind is a replica's reason for not following the primary while RewindUser cannot log in there. Nodes compare the text.
+const NoSlotForRewind = "the primary has no free connection slot for a rewind"
+
 // rewindFunctions are the restricted functions that pg_rewind calls.
 var rewindFunctions = []string{
 	"pg_ls_dir(text, boolean, boolean)", "pg_stat_file(text, boolean)",
@@ -45,7 +48,7 @@ func RoleDriftSQL() string {
 			functions = append(functions, "('"+role+"', 'pg_catalog."+f+"')")
 		}
 	}
-	return fmt.Sprintf(`WITH want (name, replication) AS (VALUES ('%[1]s', true), ('%[2]s', false), ('%[4]s', false)),
+	return fmt.Sprintf(`WITH want (name, replication) AS (VALUES ('%[1]s', true), ('%[2]s', true), ('%[4]s', false)),
 role AS (SELECT want.*, a.* FROM want LEFT JOIN pg_catalog.pg_authid a ON a.rolname = want.name)
 SELECT name || ' ' || what FROM role, LATERAL (VALUES
   (oid IS NULL, 'does not exist'),
@@ -83,7 +86,8 @@ ALTER ROLE %[1]s LOGIN %[2]s PASSWORD NULL;
 END$$`, name, options)
 	}
 	const unprivileged = "NOSUPERUSER NOCREATEDB NOCREATEROLE NOBYPASSRLS INHERIT CONNECTION LIMIT -1 "
-	sql := []string{role(ReplicationUser, unprivileged+"REPLICATION"), role(RewindUser, unprivileged+"NOREPLICATION"),
+	// A rewind logs in as a WAL sender if clients hold all other connection slots.
+	sql := []string{role(ReplicationUser, unprivileged+"REPLICATION"), role(RewindUser, unprivileged+"REPLICATION"),
 		role(MonitorUser, unprivileged+"NOREPLICATION")}
 	// Also grant PUBLIC's default privileges, which hardening benchmarks revoke.
 	for _, name := range []string{RewindUser, MonitorUser} {

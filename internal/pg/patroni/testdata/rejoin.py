@@ -12,6 +12,8 @@ import pgha_reuse
 import pgha_rewind
 import pgha_transfer
 import pgha_unfinished
+import pgha_walsender
+from patroni import psycopg
 from patroni.postgresql.cancellable import CancellableSubprocess
 from patroni.postgresql.misc import parse_history
 from patroni.postgresql.rewind import Rewind
@@ -23,7 +25,10 @@ logging.basicConfig(level=logging.INFO)
 pgha_transfer.install()
 pgha_rewind.install()
 pgha_crash.install()
+pgha_walsender.install()
 UNWRITTEN = 'pg_wal/0000000200000000000000C8'
+ODD_NAME = 'it\'s "$1\\'
+sessions = []
 with socket.create_server(('127.0.0.1', 0)) as probe:
     PORTS = {'data': 5432, 'new': probe.getsockname()[1]}
 
@@ -84,17 +89,31 @@ def rewind_old_primary() -> None:
     archived = list(Path('data/pg_wal/archive_status').glob('*.done'))
     assert rewind.ensure_clean_shutdown()
     assert waiting and waiting <= set(os.listdir('archive')) and all(path.exists() for path in archived)
-    if case == 'no-links':
+    if case.endswith('no-links'):
         pgha_reuse.links_directory(server).touch()
     if case == 'interrupted':
         setattr(pgha_reuse, 'edit_query', fail_at_last_fetch)
         rewind.check_leader_is_not_in_recovery = lambda source: False
+    user = exhaust_slots() if case.startswith('full') else 'postgres'
     common = Path('data/pg_wal', min(waiting))
     before = common.stat().st_mtime_ns
     with patch('pgha_transfer.syncfs_reports_errors', return_value=True), patch('pgha_transfer.sync_file_systems', check_marker):
-        assert rewind.pg_rewind({'host': '127.0.0.1', 'port': PORTS['new'], 'user': 'postgres', 'dbname': 'postgres',
+        assert rewind.pg_rewind({'host': '127.0.0.1', 'port': PORTS['new'], 'user': user, 'dbname': 'postgres',
                                  'sslmode': 'verify-full', 'sslrootcert': 'cert', 'sslcert': 'cert', 'sslkey': 'key'})
     print('kept: %s, fetched unwritten: %s' % (common.stat().st_mtime_ns == before, Path('data', UNWRITTEN).exists()))
+
+
+def exhaust_slots() -> str:
+    """Leaves one slot for ordinary users and takes it. Returns the user for the rewind."""
+    sql('new', 'CREATE ROLE rewinder LOGIN REPLICATION', 'GRANT EXECUTE ON FUNCTION pg_ls_dir(text, bool, bool), pg_stat_file(text, bool), '
+        'pg_read_binary_file(text), pg_read_binary_file(text, int8, int8, bool) TO rewinder',
+        'ALTER SYSTEM SET superuser_reserved_connections = 99')
+    run('pg_ctl restart -t 120 -l log -D new')
+    Path('new', ODD_NAME).write_text('copied')
+    sessions.append(psycopg.connect(port=PORTS['new']))
+    assert subprocess.call(['psql', '-XU', 'rewinder', '-p', str(PORTS['new']), '-c', '', 'postgres']) != 0
+    assert Rewind.check_leader_is_not_in_recovery({'port': PORTS['new'], 'user': 'rewinder', 'dbname': 'postgres'})
+    return 'rewinder'
 
 
 def check_marker(data_dir: str) -> int:
@@ -110,6 +129,7 @@ def fail_at_last_fetch(kind: bytes, body: bytes, hidden: list[str]) -> bytes:
 
 
 def verify() -> None:
+    assert not sessions or Path('data', ODD_NAME).read_text() == 'copied'
     Path('data/standby.signal').touch()
     Path('data/postgresql.auto.conf').write_text("primary_conninfo='port=%d'" % PORTS['new'])
     sql('new', 'UPDATE t SET n = 3 WHERE id = 7')
