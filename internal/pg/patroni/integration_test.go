@@ -185,7 +185,8 @@ func (n *node) testRoleSQL(t *testing.T) {
 	conn := n.connectSuperuser(t)
 	drift := func() string {
 		var found string
-		must.Succeed(t, conn.QueryRow(t.Context(), "SELECT coalesce(string_agg(w, '; '), '') FROM ("+RoleDriftSQL()+") AS v (w)").Scan(&found))
+		must.Succeed(t, conn.QueryRow(t.Context(),
+			"SELECT coalesce(string_agg(w, '; '), '') FROM ("+RoleDriftSQL()+") AS v (w)").Scan(&found))
 		return found
 	}
 	// testLogins set the password.

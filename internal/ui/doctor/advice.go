@@ -80,7 +80,8 @@ func (a Advice) coverage() verdict {
 func readAdvice(ctx context.Context, s *localNode) (applyFunc, error) {
 	ctx, cancel := context.WithTimeout(ctx, adviceBudget)
 	defer cancel()
-	server := pgsession.Local{SocketDir: s.paths.PostgresSocket(), Port: s.cfg.Ports.Postgres, User: patroni.Superuser, Timeout: adviceBudget}
+	server := pgsession.Local{SocketDir: s.paths.PostgresSocket(), Port: s.cfg.Ports.Postgres, User: patroni.Superuser,
+		Timeout: adviceBudget}
 	connect := func(ctx context.Context, database string) (*pgx.Conn, error) {
 		return server.Open(ctx, database, map[string]string{"default_transaction_read_only": "on"})
 	}
