@@ -102,7 +102,7 @@ var checksWithoutCondition = map[string][]string{
 		"notifications",
 	},
 	"it concerns speed or space": {
-		"bypass", "load", "swap", "huge-pages", "backlog", "leftovers", "invalid-databases",
+		"bypass", "load", "swap", "huge-pages", "backlog", "leftovers", "invalid-databases", "bloat", "vacuum-backlog", "duplicate-indexes",
 	},
 	"it concerns security or recovery, and stops no client": {
 		"secrets", "rotation", "confinement", "hardening", "join-tokens", "security-updates", "postgres-updates", "end-of-life",
