@@ -186,11 +186,11 @@ func (n *node) testRoleSQL(t *testing.T) {
 	drift := func() string {
 		var found string
 		must.Succeed(t, conn.QueryRow(t.Context(),
-			"SELECT coalesce(string_agg(w, '; '), '') FROM ("+RoleDriftSQL()+") AS v (w)").Scan(&found))
+			"SELECT coalesce(string_agg(w, '; ' ORDER BY w), '') FROM ("+RoleDriftSQL()+") AS v (w)").Scan(&found))
 		return found
 	}
 	// testLogins set the password.
-	if got := drift(); got != "replicator has a password; rewinder may not replicate; pgha_monitor does not exist" {
+	if got := drift(); got != "pgha_monitor does not exist; replicator has a password; rewinder may not replicate" {
 		t.Errorf("after Patroni's bootstrap the query finds %q", got)
 	}
 	for _, sql := range RoleSQL() {
