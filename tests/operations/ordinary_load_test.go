@@ -49,7 +49,9 @@ func TestOrdinaryLoadRaisesNoFinding(t *testing.T) {
 	}
 	must.Succeed(t, shell("pgbench --initialize --quiet"))
 	end := time.Now().Add(ordinaryLoadTime)
-	work.Go(func() error { return shell(fmt.Sprintf("pgbench --client=4 --rate=20 --time=%.0f", ordinaryLoadTime.Seconds())) })
+	work.Go(func() error {
+		return shell(fmt.Sprintf("pgbench --client=4 --rate=20 --time=%.0f", ordinaryLoadTime.Seconds()))
+	})
 	work.Go(func() (err error) {
 		for err == nil && time.Now().Before(end) {
 			err = shell(ordinaryWork)

@@ -59,7 +59,9 @@ func (u *upgradeSuite) awaitFindings(t *testing.T, primary string, health api.He
 // awaitNoFault is AwaitHealthy for a cluster that may have the findings of addFindings.
 func (u *upgradeSuite) awaitNoFault(t *testing.T) (status api.Status) {
 	t.Helper()
-	isFault := func(c api.Condition) bool { return c.Severity != api.SeverityNote && !slices.Contains(findingCodes, c.Code) }
+	isFault := func(c api.Condition) bool {
+		return c.Severity != api.SeverityNote && !slices.Contains(findingCodes, c.Code)
+	}
 	for _, host := range []string{"witness", "n2", "n1"} {
 		status = u.AwaitStatus(t, host, "no fault but the findings", func(s api.Status) bool {
 			return s.Survives && !slices.ContainsFunc(s.ActiveConditions(), isFault)
