@@ -45,25 +45,6 @@ func TestRedact(t *testing.T) {
 	}
 }
 
-func TestRedactLiterals(t *testing.T) {
-	for in, want := range map[string]string{
-		"":                                       "",
-		"SELECT a1, $2 FROM t":                   "SELECT a1, $2 FROM t",
-		"SELECT 'it''s', 42, 1.5e3 FROM \"T 1\"": "SELECT ?, ?, ? FROM \"T 1\"",
-		`SELECT E'it\'s secret', b FROM t`:       "SELECT ?, b FROM t",
-		"SELECT 'cut of":                         "SELECT ?",
-		`SELECT E'cut \`:                         "SELECT ?",
-		"DO $x$ a $$ 'b' $x$; SELECT 1":          "DO ?; SELECT ?",
-		"DO $$ cut":                              "DO ?",
-		"SELECT a /* secret */ FROM t -- secret\n": "SELECT a  FROM t \n",
-		"INSERT INTO t VALUES (-7, 'x')":           "INSERT INTO t VALUES (-?, ?)",
-	} {
-		if got := redactLiterals(in); got != want {
-			t.Errorf("%q became %q, want %q", in, got, want)
-		}
-	}
-}
-
 func TestRedactClientData(t *testing.T) {
 	in := logs.Record{Msg: `invalid input syntax for type integer: "secret"`, Fields: map[string]any{
 		"session": "app@app", "statement": "SELECT 'x'", "detail": "Key (a)=(secret) exists.", "context": "secret", "severity": "ERROR",

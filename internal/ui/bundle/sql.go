@@ -7,46 +7,6 @@ import (
 	"pgha/internal/host/logs"
 )
 
-// sqlTokenPattern tokenizes SQL just enough to find literals. An unterminated token extends to the end of the text.
-var sqlTokenPattern = regexp.MustCompile(`(?s)` +
-	`(?P<comment>--[^\n]*|/\*.*?(?:\*/|\z))` +
-	`|(?P<escaped>\b[eE]'(?:[^'\\]|\\.|'')*(?:'|\\?\z))` +
-	`|(?P<text>'(?:[^']|'')*(?:'|\z))` +
-	`|(?P<dollar>\$(?:[A-Za-z_]\w*)?\$.*)` +
-	`|(?P<name>"(?:[^"]|"")*(?:"|\z)|[A-Za-z_][\w$]*|\$\d+)` +
-	`|(?P<number>\d[\w.]*)`)
-
-// redactLiterals replaces strings and numbers with ? and removes comments.
-func redactLiterals(sql string) string {
-	var b strings.Builder
-	for sql != "" {
-		m := sqlTokenPattern.FindStringSubmatchIndex(sql)
-		if m == nil {
-			b.WriteString(sql)
-			break
-		}
-		b.WriteString(sql[:m[0]])
-		found, end := sql[m[0]:m[1]], m[1]
-		switch {
-		case m[2] >= 0: // a comment
-		case m[8] >= 0:
-			// A dollar-quoted string ends with its opening tag.
-			tag := found[:strings.Index(found[1:], "$")+2]
-			end = len(sql)
-			if i := strings.Index(found[len(tag):], tag); i >= 0 {
-				end = m[0] + 2*len(tag) + i
-			}
-			b.WriteByte('?')
-		case m[10] >= 0:
-			b.WriteString(found)
-		default:
-			b.WriteByte('?')
-		}
-		sql = sql[end:]
-	}
-	return b.String()
-}
-
 // objectNamePattern matches a message up to its first quoted text, if that text names an object, as in: relation "orders".
 var objectNamePattern = regexp.MustCompile(`^[^"]*\b(?:relation|table|column|constraint|index|view|sequence|schema|database|role|user|` +
 	`host|function|trigger|extension|tablespace|slot|publication|subscription|parameter|file|directory) "[^"]*"`)
@@ -77,7 +37,7 @@ func redactMessage(msg string) string {
 			return before + `"?"` // the rest is either part of the value or a statement
 		}
 		if !strings.HasPrefix(sql, `"`) { // no statement begins with a quote
-			return head + redactLiterals(sql)
+			return head + logs.StripLiterals(sql)
 		}
 	}
 	return redactQuotedValues(msg)
@@ -96,7 +56,7 @@ func redactClientData(r logs.Record) logs.Record {
 		text, _ := v.(string)
 		switch k {
 		case "statement", "query":
-			v = redactLiterals(text)
+			v = logs.StripLiterals(text)
 		case "detail":
 			if !strings.HasPrefix(text, "Process ") { // keep only lock waits
 				continue
