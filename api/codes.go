@@ -304,8 +304,8 @@ var nodeCodes = []CodeInfo{
 }
 
 var applicationCodes = []CodeInfo{
-	finding(CodeLockQueue, "sessions have waited a minute for a lock; the message names the first blocker").or(SeverityCritical),
-	finding(CodePostgresCrashes, "a process of PostgreSQL has crashed recently, which ends all sessions").or(SeverityCritical),
+	finding(CodeLockQueue, "sessions have waited a minute for a lock; the message names the first blocker"),
+	finding(CodePostgresCrashes, "PostgreSQL has crashed at least three times within an hour; each crash ends all sessions"),
 	finding(CodeVacuumHeldBack, "a transaction, a replica's reader, a slot or a temporary table has held back vacuum for long"),
 	finding(CodeSequenceExhausted, "a sequence, or an integer column that takes its values, is past 75% of its range").or(SeverityCritical),
 	finding(CodeInvalidIndex, "an index is invalid and is not being built; a unique one may admit duplicates").or(SeverityCritical),
