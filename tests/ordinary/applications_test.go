@@ -14,6 +14,8 @@ import (
 // so the profile must tolerate a busy machine. TestHealthyApplications has the shortest timers and the other routes.
 func testApplicationsWork(t *testing.T, c *clustertest.Cluster) {
 	ctx := clustertest.Within(t, 4*clustertest.Timeout)
+	// The applications hold about 50 sessions, and an earlier test lowers the limit.
+	c.MustRun(t, "n1", "config", "set", "--yes", "--restart", "postgresql.max_connections=100")
 	c.MustRun(t, "n1", "config", "set", "--yes", "profile=wide")
 	matrix, err := clients.OnCluster(ctx, c.Bed, t.TempDir())
 	clustertest.Must(t, err)
