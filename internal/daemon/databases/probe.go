@@ -14,6 +14,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/schedule"
 	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
 )
 
 const (
@@ -38,7 +39,7 @@ func (m *Manager) loginProbeJob() schedule.Job {
 			plan.setDatabases(*names, time.Now())
 		}
 		for _, name := range plan.due(time.Now(), w.Settings.Pooler != "") {
-			plan.record(name, m.probeLogin(ctx, name), time.Now())
+			plan.record(name, m.probeLogin(ctx, name, plan.databases[name].failures > 0), time.Now())
 		}
 		if ctx.Err() == nil {
 			m.n.RecordCondition(api.Condition{Code: api.CodeClientLogin, Remedy: "on the primary: pgha logs postgres"}, plan.failure())
@@ -59,9 +60,14 @@ func (m *Manager) listProbedDatabases(ctx context.Context, c *pgx.Conn) {
 }
 
 // probeLogin returns the server's own error if there is one.
-func (m *Manager) probeLogin(ctx context.Context, database string) error {
+func (m *Manager) probeLogin(ctx context.Context, database string, isRetry bool) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+	if isRetry && database != defaultDatabase {
+		if err := m.checkLoginQueue(ctx, database); errors.Is(err, postgres.ErrLoginsBlocked) {
+			return fmt.Errorf("%w, which pgha top shows", err)
+		}
+	}
 	config, err := m.probeConfig(database)
 	if err != nil {
 		return err
@@ -83,6 +89,22 @@ func (m *Manager) probeLogin(ctx context.Context, database string) error {
 		return fmt.Errorf("%s: the pooler cannot look up passwords, and pgha logs pgbouncer has the server's error", pg.Message)
 	}
 	return errors.New(pg.Message)
+}
+
+// checkLoginQueue runs [postgres.CheckLoginQueue] on the primary.
+func (m *Manager) checkLoginQueue(ctx context.Context, database string) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout/3)
+	defer cancel()
+	primary, err := m.n.Member(m.n.World().View.Leader)
+	if err != nil {
+		return err
+	}
+	conn, err := m.n.ConnectPostgres(ctx, primary, defaultDatabase)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	return postgres.CheckLoginQueue(ctx, conn, database)
 }
 
 func (m *Manager) probeConfig(database string) (*pgconn.Config, error) {

@@ -105,6 +105,9 @@ func (s server) queryRow(ctx context.Context, sql string, results ...any) error 
 func (s server) visit(ctx context.Context, database string, read func(context.Context, *pgx.Conn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, s.local.Timeout)
 	defer cancel()
+	if err := s.read(ctx, func(conn *pgx.Conn) error { return postgres.CheckLoginQueue(ctx, conn, database) }); err != nil {
+		return err
+	}
 	conn, err := s.local.Open(ctx, database, nil)
 	if err != nil {
 		return err

@@ -65,8 +65,9 @@ type InspectedDatabase struct {
 	Refusal  string // the server's error, if the database cannot be opened for a lasting reason
 	Findings map[*Check]Finding
 
-	version   string
-	visitedAt time.Time
+	version     string
+	visitedAt   time.Time
+	loginFailed bool
 }
 
 // Inspection is the result of a pass. It is valid until the next one.
@@ -184,10 +185,7 @@ func (i *Inspector) dueChecks(d *InspectedDatabase) (due []*Check, changed bool)
 func (i *Inspector) visit(ctx context.Context, d *InspectedDatabase, checks []*Check) {
 	ctx, cancel := context.WithTimeout(ctx, visitTimeout)
 	defer cancel()
-	conn, err := i.server.Open(ctx, d.Name, map[string]string{
-		"default_transaction_read_only": "on",
-		"idle_session_timeout":          strconv.FormatInt(visitTimeout.Milliseconds(), 10), // in case this process is suspended
-	})
+	conn, err := i.open(ctx, d)
 	if pg, refused := errors.AsType[*pgconn.PgError](err); refused && isPersistentError(pg.Code) {
 		d.Refusal = pg.Message
 		clear(d.Findings)
@@ -208,6 +206,22 @@ func (i *Inspector) visit(ctx context.Context, d *InspectedDatabase, checks []*C
 		value, err := c.Read(ctx, conn)
 		d.record(c, value, err, i.now())
 	}
+}
+
+// open adds no second login to those that wait for a lock.
+func (i *Inspector) open(ctx context.Context, d *InspectedDatabase) (*pgx.Conn, error) {
+	if d.loginFailed {
+		err := i.shared(ctx, func(conn *pgx.Conn) error { return CheckLoginQueue(ctx, conn, d.Name) })
+		if errors.Is(err, ErrLoginsBlocked) {
+			return nil, err
+		}
+	}
+	conn, err := i.server.Open(ctx, d.Name, map[string]string{
+		"default_transaction_read_only": "on",
+		"idle_session_timeout":          strconv.FormatInt(visitTimeout.Milliseconds(), 10), // in case this process is suspended
+	})
+	d.loginFailed = err != nil
+	return conn, err
 }
 
 func (d *InspectedDatabase) record(c *Check, value any, err error, now time.Time) {

@@ -124,3 +124,27 @@ func TestInspectorFollowsChanges(t *testing.T) {
 	s.exec(t, "DROP DATABASE app")
 	onPrimary.await(t, "the database to be forgotten", func(r DependencyReport) bool { return !listsLibrary(true)(r) })
 }
+
+func TestInspectorLeavesLockedDatabaseAlone(t *testing.T) {
+	s := newServer(t, "autovacuum = off")
+	s.ctl(t, "start")
+	holder, err := s.local().Open(t.Context(), "postgres", nil)
+	must.Succeed(t, err)
+	defer func() { _ = holder.Close(t.Context()) }()
+	must.Succeed(t, holder.PgConn().Exec(t.Context(), "BEGIN; ALTER DATABASE template1 RENAME TO locked").Close())
+	waiting := func() (count int) {
+		must.Succeed(t, holder.QueryRow(t.Context(), "SELECT count(*) FROM pg_locks WHERE NOT granted").Scan(&count))
+		return count
+	}
+	i := newTestInspector(t, s)
+	i.await(t, "a waiting login", func(DependencyReport) bool { return waiting() > 0 })
+	before := waiting()
+	locked := i.last.Databases[1]
+	failures := locked.Findings[DependencyCheck].Failures
+	i.await(t, "three more attempts", func(DependencyReport) bool { return locked.Findings[DependencyCheck].Failures >= failures+3 })
+	if after := waiting(); after != before {
+		t.Errorf("the waiting logins went from %d to %d", before, after)
+	}
+	must.Succeed(t, holder.PgConn().Exec(t.Context(), "ROLLBACK").Close())
+	i.await(t, "a visit", func(DependencyReport) bool { return locked.Findings[DependencyCheck].Failures == 0 })
+}
