@@ -92,7 +92,7 @@ func keyRemedy(database string, k schemacheck.Key) string {
 	case k.NeedsMigration:
 		return "in a migration as the tables' owner (pgha help schema): " + sql
 	}
-	return psqlCommand(database, "SET lock_timeout = 5000; "+sql)
+	return sqladmin.PsqlCommand(database, "SET lock_timeout = 5000; "+sql)
 }
 
 func describeIndex(database string, i schemacheck.InvalidIndex) schemaFinding {
@@ -104,13 +104,9 @@ func describeIndex(database string, i schemacheck.InvalidIndex) schemaFinding {
 		effect, urgency = "it may admit duplicate rows, which you must delete before you rebuild it", 2
 	}
 	message := fmt.Sprintf("index %s of table %s in database %s is invalid: %s", i.Name, i.Table, database, effect)
-	c := api.CodeInvalidIndex.New(api.Printable(message), api.Printable(psqlCommand(database, i.RepairSQL())))
+	c := api.CodeInvalidIndex.New(api.Printable(message), api.Printable(sqladmin.PsqlCommand(database, i.RepairSQL())))
 	if i.Unique && !i.Leftover {
 		c.Severity = api.SeverityCritical
 	}
 	return schemaFinding{c.About(api.Printable(database + "." + i.Name)), urgency}
-}
-
-func psqlCommand(database, sql string) string {
-	return "pgha psql -d " + sqladmin.QuoteShell(database) + " -c " + sqladmin.QuoteShell(sql)
 }

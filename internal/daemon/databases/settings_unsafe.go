@@ -94,8 +94,8 @@ func unsafeSubscriptions(subscriptions []postgres.Subscription) []api.Danger {
 		out = append(out, api.Danger{Name: name, Value: s.SynchronousCommit,
 			Whose: fmt.Sprintf("subscription %s in database %s", s.Name, s.Database), Commits: true,
 			Harm: "changes are acknowledged to the publisher before a second node has them, and are lost after the loss of the primary",
-			Command: fmt.Sprintf("pgha psql -d %s -c %s", sqladmin.QuoteShell(s.Database),
-				sqladmin.QuoteShell("ALTER SUBSCRIPTION "+pgx.Identifier{s.Name}.Sanitize()+" SET (synchronous_commit = on)"))})
+			Command: sqladmin.PsqlCommand(s.Database,
+				"ALTER SUBSCRIPTION "+pgx.Identifier{s.Name}.Sanitize()+" SET (synchronous_commit = on)")})
 	}
 	return out
 }

@@ -21,6 +21,7 @@ import (
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
+	"pgha/internal/pg/postgres/schemacheck"
 )
 
 const (
@@ -113,6 +114,9 @@ func (s server) visit(ctx context.Context, database string, read func(context.Co
 		return err
 	}
 	defer func() { _ = conn.Close(ctx) }()
+	if err := schemacheck.UseUTF8(ctx, conn); err != nil {
+		return err
+	}
 	return read(ctx, conn)
 }
 

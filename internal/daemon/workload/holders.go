@@ -9,6 +9,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/sqladmin"
 )
 
 // The kinds of holders, as the queries return them.
@@ -57,7 +58,7 @@ SELECT CASE WHEN a.pid IS NULL THEN 'slot' ELSE 'replica' END, 0, coalesce(a.app
 	// Only its own session can vacuum a temporary table, so those come first. A TOAST table counts for its owner.
 	oldTablesSQL = `
 SELECT CASE WHEN c.relpersistence = 't' THEN 'temporary' ELSE '' END, 0, c.oid::regclass::text, pg_get_userbyid(c.relowner)::text,
-       current_database()::text, '', age, false
+       '', '', age, false
   FROM pg_class c LEFT JOIN pg_class t ON t.oid = c.reltoastrelid,
        greatest(age(c.relfrozenxid), age(t.relfrozenxid), mxid_age(c.relminmxid)) AS age
  WHERE c.relkind IN ('r', 'm') AND c.relfrozenxid <> '0' AND age > $1 ORDER BY 1 DESC, age DESC, 3 LIMIT $2`
@@ -84,6 +85,9 @@ func (s server) oldTables(ctx context.Context, database string, age int64) (tabl
 		tables, err = pgx.CollectRows(rows, pgx.RowToStructByPos[holder])
 		return err
 	})
+	for i := range tables {
+		tables[i].Database = database // the server would convert the name from an encoding that it may not have
+	}
 	return tables, err
 }
 
@@ -108,12 +112,12 @@ func (h holder) describe(node string) (name, remedy string) {
 		drop := "SELECT pg_terminate_backend(active_pid, 5000), pg_drop_replication_slot(slot_name) FROM pg_replication_slots " +
 			"WHERE slot_name = " + quoteLiteral(h.Name)
 		return "the replication slot " + h.Name + api.Paren(api.Printable(h.Database)),
-			"restart its consumer, or drop the slot, after which the consumer needs a new copy: " + psqlCommand("postgres", drop)
+			"restart its consumer, or drop the slot, after which the consumer needs a new copy: " + sqladmin.PsqlCommand("postgres", drop)
 	case kindReplica:
 		return "the replica " + h.Name, "end its oldest transaction: pgha top --node " + h.Name
 	default:
 		table := api.Printable(h.Name)
 		return "the temporary table " + table + " " + owner,
-			"reconnect that application, or delete the table with its rows: " + psqlCommand(h.Database, "DROP TABLE "+table)
+			"reconnect that application, or delete the table with its rows: " + sqladmin.PsqlCommand(h.Database, "DROP TABLE "+table)
 	}
 }

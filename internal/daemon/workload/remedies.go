@@ -8,22 +8,6 @@ import (
 	"pgha/internal/pg/sqladmin"
 )
 
-// psqlCommand returns a shell command that runs a statement on the primary.
-func psqlCommand(database, sql string) string {
-	if strings.ContainsAny(database, "=:") { // psql would take the name for a connection string
-		database = "dbname='" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(database) + "'"
-	}
-	return "pgha psql -d " + sqladmin.QuoteShell(database) + " -c " + quoteStatement(sql)
-}
-
-// quoteStatement quotes for the shell. It prefers double quotes, which keep SQL literals readable.
-func quoteStatement(sql string) string {
-	if strings.ContainsAny(sql, "\"$`\\!") {
-		return sqladmin.QuoteShell(sql)
-	}
-	return `"` + sql + `"`
-}
-
 // quoteLiteral returns an SQL literal that can be printed on one line.
 func quoteLiteral(text string) string {
 	var quoted strings.Builder
@@ -44,10 +28,10 @@ func terminateRemedy(node string, pid int) string {
 }
 
 func rollbackRemedy(database, name string) string {
-	return "unless its transaction manager will commit it, roll it back: " + psqlCommand(database, "ROLLBACK PREPARED "+quoteLiteral(name))
+	return "unless its transaction manager will commit it, roll it back: " + sqladmin.PsqlCommand(database, "ROLLBACK PREPARED "+quoteLiteral(name))
 }
 
 // freezeCommand does not truncate tables, because that needs a transaction ID.
 func freezeCommand(database string) string {
-	return psqlCommand(database, "VACUUM (FREEZE, TRUNCATE false)")
+	return sqladmin.PsqlCommand(database, "VACUUM (FREEZE, TRUNCATE false)")
 }

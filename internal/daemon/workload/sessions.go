@@ -10,6 +10,7 @@ import (
 	"pgha/api"
 	"pgha/internal/pg/activity"
 	"pgha/internal/pg/postgres"
+	"pgha/internal/pg/sqladmin"
 )
 
 const (
@@ -147,7 +148,8 @@ func (s server) describeConnections(ctx context.Context, used, slots int) (api.C
 	if idle*2 >= count {
 		sql := "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE state = 'idle' AND usename = " + quoteLiteral(user) +
 			" AND datname = " + quoteLiteral(database)
-		remedy = "shrink that application's pools; to close its idle sessions now: pgha psql --node " + s.node + " -c " + quoteStatement(sql)
+		remedy = "shrink that application's pools; to close its idle sessions now: pgha psql --node " + s.node + " -c " +
+			sqladmin.QuoteReadably(sql)
 	}
 	message := fmt.Sprintf("%d of %d connection slots are in use; user %q has %d in database %q, %d of them idle",
 		used, slots, user, count, database, idle)

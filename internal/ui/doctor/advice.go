@@ -61,7 +61,7 @@ func (a Advice) about(topic schemacheck.Topic) verdict {
 	var notes []verdict
 	for _, item := range a.Items {
 		if item.Topic == topic && len(notes) < maxListedAdvice {
-			command := "pgha psql -d " + sqladmin.QuoteShell(item.Database) + " -c " + sqladmin.QuoteShell(item.SQL)
+			command := sqladmin.PsqlCommand(item.Database, item.SQL)
 			notes = append(notes, note(api.Printable("in database "+item.Database+", "+item.Text), api.Printable(command)))
 		}
 	}

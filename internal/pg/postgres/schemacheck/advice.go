@@ -75,6 +75,9 @@ SELECT format('%s duplicates %s', indexrelid::regclass, kept::regclass), format(
 
 // ReadAdvice returns the three weightiest pieces of advice on each topic.
 func ReadAdvice(ctx context.Context, conn *pgx.Conn, limits Limits) ([]Advice, error) {
+	if err := UseUTF8(ctx, conn); err != nil {
+		return nil, err
+	}
 	var all []Advice
 	for _, q := range []struct {
 		topic Topic

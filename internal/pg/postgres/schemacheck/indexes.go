@@ -30,6 +30,9 @@ type InvalidIndex struct {
 
 // ReadInvalidIndexes returns the invalid indexes that no session is working on.
 func ReadInvalidIndexes(ctx context.Context, conn *pgx.Conn) ([]InvalidIndex, error) {
+	if err := UseUTF8(ctx, conn); err != nil {
+		return nil, err
+	}
 	var exist bool // the usual answer is much cheaper than planning the full query
 	if err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_index WHERE NOT indisvalid)").Scan(&exist); err != nil || !exist {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/internal/pg/sqladmin"
 	"pgha/tests/must"
 	"pgha/tests/pgserver"
 	"pgha/tests/wait"
@@ -19,6 +20,7 @@ func TestSchemaChecks(t *testing.T) {
 	s := pgserver.Start(t)
 	t.Run("keys", func(t *testing.T) { testKeys(t, s) })
 	t.Run("indexes", func(t *testing.T) { testInvalidIndexes(t, s) })
+	t.Run("names", func(t *testing.T) { testNames(t, s) })
 	t.Run("advice", func(t *testing.T) { testAdvice(t, s) })
 }
 
@@ -125,6 +127,27 @@ func testInvalidIndexes(t *testing.T, s *pgserver.Server) {
 		repair(c.remedy)
 		repair("")
 	}
+}
+
+func testNames(t *testing.T, s *pgserver.Server) {
+	const database = "it's=latin"
+	s.SQL(t, "postgres", `CREATE DATABASE "it's=latin" ENCODING LATIN1 TEMPLATE template0`)
+	run := func(sql string) {
+		t.Helper()
+		script := strings.Replace(sqladmin.PsqlCommand(database, sql), "pgha psql", s.BinDir+"/psql", 1)
+		if out, err := s.Command(t.Context(), "/bin/sh", "-c", script).CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v: %s", script, err, out)
+		}
+	}
+	run(`CREATE TABLE U&"b\00FCcher" (id serial); SELECT setval(seqrelid, 2000000000) FROM pg_sequence`)
+	check, err := s.Connect(t.Context(), database)
+	must.Succeed(t, err)
+	defer func() { _ = check.Close(t.Context()) }()
+	keys, err := ReadScarceKeys(t.Context(), check)
+	if err != nil || len(keys) != 1 || keys[0].Sequence != `public."bücher_id_seq"` {
+		t.Fatalf("got %+v, %v", keys, err)
+	}
+	run(strings.Join(keys[0].WideningSQL(), ";"))
 }
 
 func testAdvice(t *testing.T, s *pgserver.Server) {

@@ -83,6 +83,9 @@ type Column struct {
 
 // ReadScarceKeys returns the keys whose sequence or columns have used 75% of their range.
 func ReadScarceKeys(ctx context.Context, conn *pgx.Conn) ([]Key, error) {
+	if err := UseUTF8(ctx, conn); err != nil {
+		return nil, err
+	}
 	keys, err := listKeys(ctx, conn)
 	if err != nil {
 		return nil, fmt.Errorf("list sequences: %w", err)
