@@ -98,6 +98,8 @@ func keyRemedy(database string, k schemacheck.Key) string {
 func describeIndex(database string, i schemacheck.InvalidIndex) schemaFinding {
 	effect, urgency := "queries cannot use it", 1.0
 	switch {
+	case i.Child != "":
+		effect = "its partitions are valid, but ON CONFLICT and new foreign keys cannot use it"
 	case i.Leftover:
 		effect, urgency = "an unfinished REINDEX or DROP INDEX left it behind", 0
 	case i.Unique:
@@ -105,7 +107,7 @@ func describeIndex(database string, i schemacheck.InvalidIndex) schemaFinding {
 	}
 	message := fmt.Sprintf("index %s of table %s in database %s is invalid: %s", i.Name, i.Table, database, effect)
 	c := api.CodeInvalidIndex.New(api.Printable(message), api.Printable(sqladmin.PsqlCommand(database, i.RepairSQL())))
-	if i.Unique && !i.Leftover {
+	if i.Unique && !i.Leftover && i.Child == "" {
 		c.Severity = api.SeverityCritical
 	}
 	return schemaFinding{c.About(api.Printable(database + "." + i.Name)), urgency}

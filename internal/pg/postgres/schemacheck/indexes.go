@@ -9,12 +9,16 @@ import (
 )
 
 // invalidIndexesSQL recognizes CREATE, REINDEX and DROP INDEX CONCURRENTLY by their lock on the table: the progress view omits the
-// last, and names only one index. The index of a partitioned table is left out, because it is invalid by design until each
-// partition has its own.
+// last, and names only one index. The index of a partitioned table is invalid by design until each partition has a valid
+// one. It stays invalid if the last of these became valid through REINDEX.
 const invalidIndexesSQL = `
-SELECT indexrelid::regclass::text, indrelid::regclass::text, indisunique, NOT indislive OR relname ~ '_cc(new|old)\d*$'
-  FROM pg_index JOIN pg_class c ON c.oid = indexrelid
- WHERE NOT indisvalid AND relkind = 'i' AND relpersistence <> 't'
+SELECT indexrelid::regclass::text, indrelid::regclass::text, indisunique, NOT indislive OR relname ~ '_cc(new|old)\d*$',
+       coalesce(child::regclass::text, '')
+  FROM pg_index JOIN pg_class c ON c.oid = indexrelid,
+       LATERAL (SELECT min(inhrelid), count(*) FROM pg_inherits JOIN pg_index p ON p.indexrelid = inhrelid
+                 WHERE inhparent = c.oid AND p.indisvalid) attached (child, children)
+ WHERE NOT indisvalid AND relpersistence <> 't'
+   AND (relkind = 'i' OR children > 0 AND children = (SELECT count(*) FROM pg_inherits WHERE inhparent = indrelid))
    AND NOT EXISTS (SELECT FROM pg_locks l JOIN pg_stat_activity a USING (pid)
                     WHERE relation = indrelid AND mode = 'ShareUpdateExclusiveLock' AND granted AND datname = current_database()
                       AND backend_type <> 'autovacuum worker'
@@ -25,7 +29,8 @@ SELECT indexrelid::regclass::text, indrelid::regclass::text, indisunique, NOT in
 type InvalidIndex struct {
 	Name, Table string
 	Unique      bool
-	Leftover    bool // of REINDEX or DROP INDEX, so that nothing needs it
+	Leftover    bool   // of REINDEX or DROP INDEX, so that nothing needs it
+	Child       string // of a partitioned index: one of its partitions, which are all valid
 }
 
 // ReadInvalidIndexes returns the invalid indexes that no session is working on.
@@ -55,8 +60,11 @@ func listInvalidIndexes(ctx context.Context, conn *pgx.Conn) ([]InvalidIndex, er
 	return indexes, nil
 }
 
-// RepairSQL returns a statement that blocks neither reads nor writes. PostgreSQL runs an index's functions as its owner.
+// RepairSQL returns SQL that blocks reads and writes only briefly, if at all. PostgreSQL runs an index's functions as its owner.
 func (i InvalidIndex) RepairSQL() string {
+	if i.Child != "" {
+		return "SET lock_timeout = 1000; ALTER INDEX " + i.Name + " ATTACH PARTITION " + i.Child
+	}
 	if i.Leftover {
 		return "DROP INDEX CONCURRENTLY " + i.Name
 	}

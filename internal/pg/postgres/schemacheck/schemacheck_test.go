@@ -127,6 +127,17 @@ func testInvalidIndexes(t *testing.T, s *pgserver.Server) {
 		repair(c.remedy)
 		repair("")
 	}
+
+	execute(t, writer, `SET search_path = public; CREATE TABLE whole (i int) PARTITION BY LIST (i);
+		CREATE TABLE part PARTITION OF whole DEFAULT; INSERT INTO whole VALUES (1), (1); CREATE UNIQUE INDEX parent ON ONLY whole (i)`)
+	repair("")
+	if _, err := writer.Exec(t.Context(), "CREATE UNIQUE INDEX CONCURRENTLY child ON part (i)"); err == nil {
+		t.Fatal("the index admitted duplicates")
+	}
+	execute(t, writer, "ALTER INDEX parent ATTACH PARTITION child; DELETE FROM whole")
+	repair("REINDEX INDEX CONCURRENTLY public.child")
+	repair("SET lock_timeout = 1000; ALTER INDEX public.parent ATTACH PARTITION public.child")
+	execute(t, writer, "INSERT INTO whole VALUES (1) ON CONFLICT (i) DO NOTHING")
 }
 
 func testNames(t *testing.T, s *pgserver.Server) {
