@@ -121,10 +121,18 @@ var postgresChecks = []Check{
 		ID: "wraparound", Group: "PostgreSQL", Subject: "the distance to transaction ID wraparound",
 		needs: []string{srcPostgres}, dataOnly: true,
 		Impact: "At an age of 2 billion, PostgreSQL rejects writes until the database is vacuumed.",
-		Remedy: "Clear anything that holds back VACUUM (long or prepared transactions, slots), " +
-			"then run VACUUM (FREEZE) in the database shown.",
-		node: func(_ *Observation, f *Facts) verdict {
-			return render(api.Wraparound(f.Postgres.XIDDatabase, "transaction or multixact", f.Postgres.XIDAge)...)
+		Remedy: "Clear anything that holds back VACUUM (long or prepared transactions, slots, temporary tables), " +
+			"then run VACUUM (FREEZE) in the database shown. pgha help wraparound has the steps.",
+		node: func(o *Observation, f *Facts) verdict {
+			measured := api.Wraparound(f.Postgres.XIDDatabase, "transaction or multixact", f.Postgres.XIDAge)
+			if len(measured) == 0 {
+				return verdict{}
+			}
+			if explained := o.Status.Conditions.With(api.CodeWraparound); len(explained) > 0 { // the daemon knows the cause
+				return render(explained[0])
+			}
+			measured[0].Remedy += "; if the age stays: pgha help wraparound"
+			return render(measured...)
 		},
 	},
 	{

@@ -261,6 +261,10 @@ var postgresCases = []checkCase{
 	{"wraparound", "a name with a space", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.XIDAge, n1.Postgres.XIDDatabase = 1_200_000_000, "a; b"
 	}, Warning, `database "a; b"`, "pgha psql -d 'a; b' -c"},
+	{"wraparound", "with its cause", func(o *Observation, n1, _ *Facts) {
+		n1.Postgres.XIDAge = 1_200_000_000
+		o.Status.Conditions = api.Conditions{api.CodeWraparound.New("a temporary table holds back vacuum", "DROP TABLE").On("n1")}
+	}, Warning, "a temporary table", "DROP TABLE"},
 	{"wraparound", "close", func(_ *Observation, n1, _ *Facts) { n1.Postgres.XIDAge = 1_900_000_000 }, Critical, `database "app"`, ""},
 	{"checksums", "replica", func(_ *Observation, _, n2 *Facts) { n2.Postgres.Checksums = 2 },
 		Critical, "2 page checksum failures", "pgha recover data"},
