@@ -21,7 +21,7 @@ const (
 )
 
 var faults = slices.Concat(hostFaults, networkFaults, processFaults, etcdFaults, clockFaults, diskFaults, failedDiskFaults, rollbackFaults,
-	losslessFaults, commitFaults, cpuFaults, sequenceFaults)
+	losslessFaults, shutdownFaults, commitFaults, cpuFaults, sequenceFaults)
 
 var hostFaults = []fault{
 	{
@@ -227,9 +227,6 @@ func (r *trial) suspend(host string, match func(lab.Proc) bool) func() {
 
 // holdInCrashRecovery crashes PostgreSQL and suspends its recovery until the returned function is called.
 func (r *trial) holdInCrashRecovery(host string) func() {
-	hasTitle := func(title string) func(lab.Proc) bool {
-		return func(p lab.Proc) bool { return isPostgres(p) && strings.Contains(strings.Join(p.Cmdline, " "), title) }
-	}
 	for stopped := 0; stopped == 0; { // replay may finish before it can be suspended
 		r.signal(host, hasTitle("walwriter"), syscall.SIGKILL)
 		for deadline := time.Now().Add(5 * time.Second); stopped == 0 && time.Now().Before(deadline); {
@@ -242,6 +239,10 @@ func (r *trial) holdInCrashRecovery(host string) func() {
 		_, err := r.Host(host).SignalAll(hasTitle("startup"), syscall.SIGCONT)
 		r.must(err)
 	}
+}
+
+func hasTitle(title string) func(lab.Proc) bool {
+	return func(p lab.Proc) bool { return isPostgres(p) && strings.Contains(strings.Join(p.Cmdline, " "), title) }
 }
 
 func TestFaultsAreCompleteAndUnique(t *testing.T) {

@@ -1,11 +1,6 @@
 package procstat
 
 import (
-	"fmt"
-	"os"
-	"strconv"
-	"strings"
-
 	"golang.org/x/sys/unix"
 )
 
@@ -13,13 +8,12 @@ import (
 // It returns 0 if the process has ended.
 func RunnablePerCPU(pid int) int {
 	var cpus unix.CPUSet
-	list, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", pid))
+	children, err := Children(pid)
 	if err != nil || unix.SchedGetaffinity(pid, &cpus) != nil {
 		return 0
 	}
 	runnable := 0
-	for field := range strings.FieldsSeq(string(list)) {
-		child, _ := strconv.Atoi(field)
+	for _, child := range children {
 		if isRunnable(child) {
 			runnable++
 		}

@@ -268,6 +268,7 @@ type tracker struct {
 
 	requestErr     error
 	retries        int
+	oldStopping    bool // the old primary has begun its shutdown
 	oldGateClosed  bool
 	targetOwnsGate bool
 	lastSeenOpen   time.Time
@@ -383,8 +384,13 @@ func (t *tracker) advance(l node.Leadership, to string) (done bool, err error) {
 		return false, fmt.Errorf("%s did not take over from %s: pgha logs patroni on %s says why", to, from, to)
 	case rec.Owner == from && rec.State != gate.Closed:
 		t.lastSeenOpen = time.Now()
+		old, _ := l.View.Member(from)
+		t.oldStopping = t.oldStopping || old.State == "stopping"
 		switch {
 		case t.requestErr == nil || l.View.Request.DescribePending(from) != "":
+		case t.oldStopping && l.View.Leader == from: // a retry could promote the target before it has received the remaining WAL
+			t.steps.IfAborted("pgha status shows which node is the primary")
+			return false, fmt.Errorf("the switchover was cancelled, and %s did not shut down cleanly: see pgha events, then repeat", from)
 		case t.sendRequest != nil && t.retries < 2: // Patroni probes the target only once, and it may have been busy
 			t.requestErr = nil
 			t.retries++

@@ -271,6 +271,8 @@ func TestTrackerAdvance(t *testing.T) {
 	}
 	requested := at("n1", 1, gate.Open)
 	requested.View.Request = patroni.FailoverRequest{Leader: "n1", Member: "n2"}
+	stopping := at("n1", 1, gate.Open)
+	stopping.View = patroni.ClusterView{Leader: "n1", Members: []patroni.MemberKey{{Name: "n1", State: "stopping"}}}
 	refusal := &patroni.StatusError{Code: 412, Message: "no good candidates have been found"}
 	for _, c := range []struct {
 		name     string
@@ -289,6 +291,7 @@ func TestTrackerAdvance(t *testing.T) {
 		{"Patroni cannot be asked", errors.New("refused"), []node.Leadership{at("n1", 1, gate.Open)}, false, "cannot ask Patroni", ""},
 		{"a bad answer, and it goes on", refusal, []node.Leadership{requested}, false, "", ""},
 		{"a bad answer, when it has stopped", refusal, []node.Leadership{at("n1", 1, gate.Closed)}, false, "", "n1 has stopped for n2"},
+		{"cancelled during the shutdown", refusal, []node.Leadership{stopping}, false, "n1 did not shut down cleanly", "pgha status"},
 		{"half way, and back", nil, []node.Leadership{requested, at("n1", 1, gate.Closed), at("n1", 1, gate.Promoting)},
 			false, "n2 did not take over", "n1 is the primary again"},
 		{"another is faster", nil, []node.Leadership{requested, at("n1", 1, gate.Closed), at("n3", 2, gate.Promoting)},

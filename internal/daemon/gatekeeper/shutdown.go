@@ -1,0 +1,148 @@
+package gatekeeper
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"syscall"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/poll"
+	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
+)
+
+// A PostgreSQL that shuts down refuses clients promptly, so it never counts as hung, and Patroni keeps the leader key meanwhile.
+// Patroni's primary_stop_timeout is no remedy: it also ends a checkpoint that progresses, and applies only in synchronous mode.
+
+// killTimeout bounds the steps that end a stalled shutdown. It is shorter than the lease of the leader key.
+const killTimeout = 10 * time.Second
+
+type shutdownAction string
+
+const (
+	shutdownWait    shutdownAction = "wait"
+	shutdownKill    shutdownAction = "kill PostgreSQL and let Patroni continue"
+	shutdownRestart shutdownAction = "restart PostgreSQL as the primary"
+)
+
+// shutdownObservation is the input of decideStalledShutdown.
+type shutdownObservation struct {
+	leader       bool // this node holds the leader key
+	paused       bool
+	downExpected bool // an operation with its own timeout stops PostgreSQL, and may need a clean shutdown
+	synchronous  bool
+	standbys     []string // in the sync key
+	target       string   // of the switchover, if any
+}
+
+// decideStalledShutdown chooses how to end a shutdown that makes no progress. Only a complete shutdown sends all WAL to the
+// replicas, so the primary keeps its role unless commits have waited for the successor.
+func decideStalledShutdown(o shutdownObservation) shutdownAction {
+	successorHasCommits := o.synchronous && len(o.standbys) > 0 && (o.target == "" || slices.Contains(o.standbys, o.target))
+	switch {
+	case o.paused || o.downExpected:
+		return shutdownWait
+	case !o.leader || successorHasCommits:
+		return shutdownKill
+	}
+	return shutdownRestart
+}
+
+// newShutdownCheck returns a check that ends a shutdown of PostgreSQL that makes no progress.
+func (r *reactor) newShutdownCheck(ctx context.Context) func() {
+	var (
+		server    postmaster
+		shutdown  *postgres.Shutdown // nil: server has not begun one
+		sampledAt time.Duration
+		warned    bool
+	)
+	sample := func() (err error) {
+		if shutdown == nil {
+			if shutdown, err = postgres.WatchShutdown(server.PID); err != nil {
+				return err
+			}
+		}
+		if stalled, err := shutdown.Sample(sampledAt); !stalled {
+			return err
+		}
+		return r.endStalledShutdown(ctx, server)
+	}
+	return func() {
+		p, now := r.watcher.Latest(), monotonic()
+		if current := (postmaster{p.PID, p.Started}); current != server {
+			server, shutdown, warned = current, nil, false
+		}
+		if !p.Stopping && shutdown == nil || now-sampledAt < postgres.ShutdownSampleInterval {
+			return
+		}
+		sampledAt = now
+		if err := sample(); err != nil && !warned {
+			warned = true
+			r.g.n.Log.Warn("cannot supervise the shutdown of PostgreSQL", "err", err)
+		}
+	}
+}
+
+func (r *reactor) endStalledShutdown(ctx context.Context, server postmaster) error {
+	n := r.g.n
+	l, err := n.Leadership(ctx)
+	if err != nil {
+		return err
+	}
+	if running, err := postgres.IsRunning(server.PID, server.Started); !running {
+		return err
+	}
+	v := l.View
+	action := decideStalledShutdown(shutdownObservation{
+		leader: v.Leader == n.Config.Name, paused: v.Paused, downExpected: r.g.host.Holds.IsDownExpected(),
+		synchronous: v.Synchronous(), standbys: v.Sync.Standbys, target: v.Request.Member,
+	})
+	const event = "killing PostgreSQL, whose shutdown makes no progress"
+	killCtx, cancel := context.WithTimeout(ctx, killTimeout)
+	defer cancel()
+	switch action {
+	case shutdownKill:
+		n.Event(api.EventFault, n.Config.Name, api.ActorPgha, event)
+		return postgres.Kill(killCtx, n.Config.Postgres.DataDir)
+	case shutdownRestart:
+		if err := cancelDueSwitchover(killCtx, n, v); err != nil {
+			return err
+		}
+		n.Event(api.EventFault, n.Config.Name, api.ActorPgha, event+"; it restarts as the primary, because the replicas may lack commits")
+		done := r.g.host.Holds.BeginRestart() // keeps the write lease on this node
+		defer done()
+		err = r.killPatroniAndPostgres(killCtx)
+		poll.Holds(ctx, postgres.ShutdownSampleInterval, postgresRestartTimeout, func() bool { return r.watcher.Latest().Kind == postgres.Primary })
+	}
+	return err
+}
+
+// cancelDueSwitchover deletes the request that a restarted Patroni would carry out before any replica has reconnected.
+func cancelDueSwitchover(ctx context.Context, n *node.Node, v patroni.ClusterView) error {
+	if v.Request.At.After(time.Now()) {
+		return nil
+	}
+	c, err := n.Etcd()
+	if err != nil {
+		return err
+	}
+	if _, err := c.Delete(ctx, patroni.Prefix(n.Config.Cluster)+patroni.KeyFailover); err != nil {
+		return fmt.Errorf("cancel the switchover: %w", err)
+	}
+	return nil
+}
+
+// killPatroniAndPostgres kills Patroni first, because it would release the leader key when PostgreSQL exits. The next Patroni
+// finds a crashed primary.
+func (r *reactor) killPatroniAndPostgres(ctx context.Context) error {
+	defer r.g.n.Wake()
+	release := r.g.host.Holds.HoldPatroni(false, func() string { return "waiting for PostgreSQL to exit" })
+	defer release()
+	if err := r.g.host.Programs.Patroni.StopBy(ctx, syscall.SIGKILL); err != nil {
+		return err
+	}
+	return postgres.Kill(ctx, r.g.n.Config.Postgres.DataDir)
+}
