@@ -84,6 +84,7 @@ SELECT DISTINCT coalesce(a.leader_pid, a.pid), p.gid
 
 // sessionsSQL returns the query for all sessions, with the blockers of the maxWaits longest waits.
 // pg_blocking_pids locks the whole lock table, and a queue of n waiters has n²/2 edges, so both are limited.
+// A background or parallel worker that has just exited has no backend_type.
 func sessionsSQL(maxWaits int) string {
 	return `
 WITH a AS (SELECT *, CASE WHEN backend_type = 'parallel worker' THEN leader_pid ELSE pid END AS leader FROM pg_stat_activity),
@@ -98,7 +99,7 @@ SELECT pid, '', backend_start, backend_type, coalesce(usename, '')::text, coales
        coalesce(query, ''), CASE WHEN rank <= ` + strconv.Itoa(maxWaits) + ` THEN (pg_blocking_pids(pid))[1:100] END,
        coalesce(host(client_addr), ''), coalesce(host(client_addr) || ':' || client_port, '')
   FROM a JOIN (SELECT leader, count(*) - 1 AS workers FROM a GROUP BY 1) g USING (leader) LEFT JOIN waits USING (leader)
- WHERE pid = leader AND backend_start IS NOT NULL
+ WHERE pid = leader AND backend_start IS NOT NULL AND backend_type IS NOT NULL
  UNION ALL
 SELECT 0, gid, prepared, 'prepared transaction', coalesce(owner, '')::text, database::text, '', 'prepared', '',
        greatest(extract(epoch FROM now() - prepared), 0)::float8, 0, 0, false, '', NULL, '', '' FROM pg_prepared_xacts`
