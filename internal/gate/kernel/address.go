@@ -4,6 +4,7 @@ import (
 	"net"
 	"net/netip"
 
+	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 )
@@ -32,9 +33,20 @@ func isDestination(a netip.Addr) []expr.Any {
 	return destinationField(a).in(netip.PrefixFrom(a, a.BitLen()))
 }
 
+func (f addressField) keyType() nftables.SetDatatype {
+	if f.family == unix.NFPROTO_IPV4 {
+		return nftables.TypeIPAddr
+	}
+	return nftables.TypeIP6Addr
+}
+
 func (f addressField) load() []expr.Any {
-	return []expr.Any{&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1}, equals(f.family),
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: f.offset, Len: f.length}}
+	return []expr.Any{&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1}, equals(f.family), f.read()}
+}
+
+// read is load for a rule that has already matched the family.
+func (f addressField) read() expr.Any {
+	return &expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: f.offset, Len: f.length}
 }
 
 func (f addressField) in(network netip.Prefix) []expr.Any {
@@ -54,6 +66,8 @@ func (f addressField) write() expr.Any {
 }
 
 func equals(data ...byte) expr.Any { return &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: data} }
+
+func differs(data ...byte) expr.Any { return &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: data} }
 
 func isSYN() []expr.Any {
 	return []expr.Any{&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: offsetFlags, Len: 1},

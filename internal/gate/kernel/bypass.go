@@ -24,7 +24,7 @@ var natHolderTable = &nftables.Table{Name: "pgha_nat", Family: nftables.TableFam
 
 const (
 	setNew, setSessions, setUntracked = "new", "sessions", "untracked"
-	chainClients                      = "clients"
+	chainClients, chainReset          = "clients", "outgoing_reset"
 	counterTranslated                 = "translated"
 
 	ctOriginal, ctReply = 0, 1
@@ -83,7 +83,10 @@ func (k *Kernel) RenewBypass(ctx context.Context, layout *BypassLayout, lease By
 			}
 		}
 		if layout != nil {
-			layout.addChains(l.nft, k.port)
+			if err := layout.addChains(l.nft, k.port); err != nil {
+				return err
+			}
+			k.addEarlyDemuxChains(l.nft, bypassTable, *layout)
 		}
 		return l.nft.Flush()
 	})
@@ -118,7 +121,7 @@ func (k *Kernel) holdNAT(layout BypassLayout) {
 	chain := holder.AddChain(&nftables.Chain{Table: holder.AddTable(natHolderTable), Name: "hold", Type: nftables.ChainTypeNAT,
 		Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityNATDest})
 	holder.AddRule(&nftables.Rule{Table: natHolderTable, Chain: chain, Exprs: isInvalid()}) // any use keeps connection tracking on
-	layout.addEarlyDemuxChains(holder, natHolderTable, k.port)
+	k.addEarlyDemuxChains(holder, natHolderTable, layout)
 	if holder.Flush() != nil { // Linux before 5.12
 		k.releaseNAT()
 	}
@@ -155,48 +158,78 @@ func (n *nftConn) hasOtherInputFilter() (bool, error) {
 	}), err
 }
 
-func (b BypassLayout) addChains(nft *nftables.Conn, port uint16) {
-	add := func(name string, kind nftables.ChainType, hook *nftables.ChainHook, priority nftables.ChainPriority, rules ...[]expr.Any) {
-		c := &nftables.Chain{Table: bypassTable, Name: name}
-		if hook != nil {
-			c.Type, c.Hooknum, c.Priority = kind, hook, &priority
-		}
-		nft.AddChain(c)
-		for _, exprs := range rules {
-			nft.AddRule(&nftables.Rule{Table: bypassTable, Chain: c, Exprs: exprs})
-		}
+// addChains adds the rules. Every query passes the filter chains, so each begins with the test that decides for most packets.
+func (b BypassLayout) addChains(nft *nftables.Conn, port uint16) error {
+	addBypassChain(nft, &nftables.Chain{Name: chainClients}, b.clientRules(port)...)
+	addBypassChain(nft, &nftables.Chain{Name: "translate", Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPrerouting,
+		Priority: nftables.ChainPriorityRef(*nftables.ChainPriorityNATDest + 10)}, b.translateRules()...)
+	addBypassChain(nft, filterChain("expire", nftables.ChainHookInput, chainPriority-2), b.expireRules(port)...)
+	// Between the gate and the socket, every firewall sees the address and port that the client has used.
+	addBypassChain(nft, filterChain("show_original", nftables.ChainHookInput, chainPriority+1), b.showOriginalRule(port))
+	addBypassChain(nft, filterChain("deliver", nftables.ChainHookInput, *nftables.ChainPriorityNATSource-1), b.deliverRule(port))
+	addBypassChain(nft, &nftables.Chain{Name: chainReset}, b.resetRules(port)...)
+	addBypassChain(nft, filterChain("resets", nftables.ChainHookOutput, chainPriority-2),
+		rule(slices.Concat(isTCP(), hasFlag(tcpRST)), goTo(chainReset)))
+	return b.addUntrackChains(nft)
+}
+
+func filterChain(name string, hook *nftables.ChainHook, priority nftables.ChainPriority) *nftables.Chain {
+	return &nftables.Chain{Name: name, Type: nftables.ChainTypeFilter, Hooknum: hook, Priority: &priority}
+}
+
+func addBypassChain(nft *nftables.Conn, c *nftables.Chain, rules ...[]expr.Any) {
+	c.Table = bypassTable
+	nft.AddChain(c)
+	for _, exprs := range rules {
+		nft.AddRule(&nftables.Rule{Table: bypassTable, Chain: c, Exprs: exprs})
 	}
-	const filter = nftables.ChainTypeFilter
-	add("untrack_in", filter, nftables.ChainHookPrerouting, *nftables.ChainPriorityRaw, b.untrackRules(sourceField)...)
-	add("untrack_out", filter, nftables.ChainHookOutput, *nftables.ChainPriorityRaw, b.untrackRules(destinationField)...)
-	add(chainClients, "", nil, 0, b.clientRules(port)...)
-	var entries [][]expr.Any
+}
+
+func (b BypassLayout) translateRules() (rules [][]expr.Any) {
 	for _, a := range b.Addresses {
 		// Only a SYN: connection tracking also takes an older session of HAProxy for a new connection.
-		entries = append(entries, slices.Concat(isDestination(a), inSet(offsetDest, setNew), isSYN(),
-			[]expr.Any{&expr.Verdict{Kind: expr.VerdictGoto, Chain: chainClients}}))
+		rules = append(rules, rule(slices.Concat(isDestination(a), inSet(offsetDest, setNew), isSYN()), goTo(chainClients)))
 	}
-	add("translate", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, *nftables.ChainPriorityNATDest+10, entries...)
-	b.addEarlyDemuxChains(nft, bypassTable, port)
+	return rules
+}
 
-	originalPort := &expr.Ct{Key: expr.CtKeyPROTODST, Direction: ctOriginal, Register: 1}
-	add("expire", filter, nftables.ChainHookInput, chainPriority-2, rule(b.isTranslated(ctOriginal, port), originalPort,
-		&expr.Lookup{SourceRegister: 1, SetName: setSessions, Invert: true}, &expr.Reject{Type: unix.NFT_REJECT_TCP_RST}),
+func (b BypassLayout) expireRules(port uint16) [][]expr.Any {
+	return [][]expr.Any{
+		rule(isPort(offsetDest, port), loadOriginalPort(), &expr.Lookup{SourceRegister: 1, SetName: setSessions},
+			&expr.Verdict{Kind: expr.VerdictAccept}),
+		rule(b.isTranslated(ctOriginal, port), loadOriginalPort(), &expr.Lookup{SourceRegister: 1, SetName: setSessions, Invert: true},
+			&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}),
 		// A segment outside the window is not translated, and HAProxy's listener would answer it with a reset.
-		slices.Concat(isInvalid(), inSet(offsetDest, setSessions), []expr.Any{&expr.Verdict{Kind: expr.VerdictDrop}}))
-	// Between the gate and the socket, every firewall sees the address and port that the client has used.
+		rule(slices.Concat(isInvalid(), inSet(offsetDest, setSessions)), &expr.Verdict{Kind: expr.VerdictDrop}),
+	}
+}
+
+// showOriginalRule needs less than isTranslated, because the packet still has PostgreSQL's address and port. Like deliverRule, it ends
+// after the port unless the client has used another address.
+func (b BypassLayout) showOriginalRule(port uint16) []expr.Any {
 	address := destinationField(b.Server)
-	add("show_original", filter, nftables.ChainHookInput, chainPriority+1, rule(b.isTranslated(ctOriginal, port),
-		originalPort, writePort(offsetDest), b.loadTracked(expr.CtKeyDSTIP, expr.CtKeyDSTIP6, ctOriginal), address.write()))
-	add("deliver", filter, nftables.ChainHookInput, *nftables.ChainPriorityNATSource-1, rule(b.isTranslated(ctOriginal, port),
-		immediate(1, binaryutil.BigEndian.PutUint16(port)), writePort(offsetDest), immediate(1, b.Server.AsSlice()), address.write()))
-	reset := slices.Clip(slices.Concat(b.isTranslated(ctReply, port), hasFlag(tcpRST)))
-	add("resets", filter, nftables.ChainHookOutput, chainPriority-2,
+	original := b.loadTracked(expr.CtKeyDSTIP, expr.CtKeyDSTIP6, ctOriginal)
+	return rule(slices.Concat(hasDNAT(), rule(address.load(), equals(b.Server.AsSlice()...)), isPort(offsetDest, port)),
+		loadOriginalPort(), writePort(offsetDest),
+		original, differs(b.Server.AsSlice()...), original, address.write())
+}
+
+func (b BypassLayout) deliverRule(port uint16) []expr.Any {
+	address := destinationField(b.Server)
+	return rule(b.isTranslated(ctOriginal, port),
+		immediate(1, binaryutil.BigEndian.PutUint16(port)), writePort(offsetDest),
+		address.read(), differs(b.Server.AsSlice()...), immediate(1, b.Server.AsSlice()), address.write())
+}
+
+// resetRules handle outgoing resets.
+func (b BypassLayout) resetRules(port uint16) [][]expr.Any {
+	loadSequence := &expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: offsetSequence, Len: 4}
+	return [][]expr.Any{
 		// A refused connection is retried, and then reaches HAProxy.
-		rule(reset, &expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: offsetSequence, Len: 4},
-			equals(0, 0, 0, 0), &expr.Verdict{Kind: expr.VerdictDrop}),
+		rule(b.isTranslated(ctReply, port), loadSequence, equals(0, 0, 0, 0), &expr.Verdict{Kind: expr.VerdictDrop}),
 		// Other resets pass a closed gate, as HAProxy's do. They carry no data.
-		rule(reset, originalPort, writePort(offsetSource)))
+		rule(b.isTranslated(ctReply, port), loadOriginalPort(), writePort(offsetSource)),
+	}
 }
 
 func (b BypassLayout) clientRules(port uint16) (rules [][]expr.Any) {
@@ -212,25 +245,20 @@ func (b BypassLayout) clientRules(port uint16) (rules [][]expr.Any) {
 	return rules
 }
 
-// untrackRules match the members' requests and replies. A SYN is never a reply, whatever its source port.
-func (b BypassLayout) untrackRules(peer func(netip.Addr) addressField) (rules [][]expr.Any) {
-	reply := append(inSet(offsetSource, setUntracked), hasFlag(tcpACK)...)
-	udp := inSet(offsetDest, setUntracked)
-	udp[1] = equals(unix.IPPROTO_UDP)
-	for _, m := range append(slices.Clip(b.Members), netip.AddrFrom4([4]byte{127, 0, 0, 1})) {
-		for _, match := range [][]expr.Any{inSet(offsetDest, setUntracked), reply, udp} {
-			rules = append(rules, slices.Concat(peer(m).in(netip.PrefixFrom(m, m.BitLen())), match, []expr.Any{&expr.Notrack{}}))
-		}
-	}
-	return rules
-}
-
 // isTranslated matches the TCP packets in one direction of a connection that was translated to PostgreSQL.
 func (b BypassLayout) isTranslated(direction byte, port uint16) []expr.Any {
 	// A packet that has passed the gate with hiddenPort must never get PostgreSQL's port back.
 	visiblePort := append(tcpPort(offsetDest), isNonzero(2))
-	return slices.Concat(b.anyAddress(), visiblePort, compareStatus(ctStatusDNAT, expr.CmpOpEq, ctStatusDNAT), b.isTracked(direction, port))
+	return slices.Concat(hasDNAT(), b.anyAddress(), visiblePort, b.isTracked(direction, port))
 }
+
+func hasDNAT() []expr.Any { return compareStatus(ctStatusDNAT, expr.CmpOpEq, ctStatusDNAT) }
+
+func loadOriginalPort() expr.Any {
+	return &expr.Ct{Key: expr.CtKeyPROTODST, Direction: ctOriginal, Register: 1}
+}
+
+func goTo(chain string) expr.Any { return &expr.Verdict{Kind: expr.VerdictGoto, Chain: chain} }
 
 // anyAddress matches every packet in the server's family.
 func (b BypassLayout) anyAddress() []expr.Any {
@@ -252,9 +280,7 @@ func compareStatus(mask uint32, op expr.CmpOp, value uint32) []expr.Any {
 		&expr.Cmp{Op: op, Register: 1, Data: binaryutil.NativeEndian.PutUint32(value)}}
 }
 
-func isNonzero(length int) expr.Any {
-	return &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: make([]byte, length)}
-}
+func isNonzero(length int) expr.Any { return differs(make([]byte, length)...) }
 
 func isInvalid() []expr.Any {
 	return []expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: 1}, equals(binaryutil.NativeEndian.PutUint32(expr.CtStateBitINVALID)...)}

@@ -1,11 +1,13 @@
 package kernel
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
 )
 
 // A client may use one source port for two destinations that both lead to PostgreSQL. The kernel then gives the second connection
@@ -24,14 +26,31 @@ const (
 	restorePortPriority nftables.ChainPriority = -hidePortPriority
 )
 
-// addEarlyDemuxChains adds the rules to a table. Both tables of the bypass have them, because a session outlives either one.
-func (b BypassLayout) addEarlyDemuxChains(nft *nftables.Conn, table *nftables.Table, port uint16) {
+// keepsEarlySocket reports whether a release of Linux may need the rules. An unknown release does.
+func keepsEarlySocket(release string) bool {
+	var major, minor int
+	_, err := fmt.Sscanf(release, "%d.%d", &major, &minor)
+	return err != nil || major < 6 || major == 6 && minor < 12
+}
+
+func linuxRelease() string {
+	var name unix.Utsname
+	_ = unix.Uname(&name) // the release then stays empty
+	return unix.ByteSliceToString(name.Release[:])
+}
+
+// addEarlyDemuxChains adds the rules to a table, if the kernel needs them. Both tables of the bypass have them, because a session
+// outlives either one.
+func (k *Kernel) addEarlyDemuxChains(nft *nftables.Conn, table *nftables.Table, b BypassLayout) {
+	if !k.hidesPort {
+		return
+	}
 	add := func(name string, hook *nftables.ChainHook, priority nftables.ChainPriority, exprs []expr.Any) {
 		c := nft.AddChain(&nftables.Chain{Table: table, Name: name, Type: nftables.ChainTypeFilter, Hooknum: hook, Priority: &priority})
 		nft.AddRule(&nftables.Rule{Table: table, Chain: c, Exprs: exprs})
 	}
-	add("hide_port", nftables.ChainHookPrerouting, hidePortPriority, b.hidePortRule(port))
-	add("restore_port", nftables.ChainHookInput, restorePortPriority, b.restorePortRule(port))
+	add("hide_port", nftables.ChainHookPrerouting, hidePortPriority, b.hidePortRule(k.port))
+	add("restore_port", nftables.ChainHookInput, restorePortPriority, b.restorePortRule(k.port))
 }
 
 // hidePortRule applies if the kernel has changed the connection's source port, or has yet to decide. Other sessions keep early demux,
@@ -49,6 +68,6 @@ func (b BypassLayout) restorePortRule(port uint16) []expr.Any {
 // they can clash with a translated one.
 func (b BypassLayout) replacePort(serverPort, from, to uint16) []expr.Any {
 	hasPort := append(tcpPort(offsetDest), equals(binaryutil.BigEndian.PutUint16(from)...))
-	return rule(slices.Concat(b.anyAddress(), hasPort, b.isTracked(ctOriginal, serverPort)),
+	return rule(slices.Concat(hasPort, b.anyAddress(), b.isTracked(ctOriginal, serverPort)),
 		immediate(1, binaryutil.BigEndian.PutUint16(to)), writePort(offsetDest))
 }

@@ -41,13 +41,27 @@ func (h *host) connectFromPort(source int, to netip.AddrPort) *session {
 func TestSharedSourcePort(t *testing.T) {
 	for _, network := range []string{"10.9.0.1/24", "fd00:9::1/64"} {
 		prefix := netip.MustParsePrefix(network)
-		t.Run(prefix.Addr().String(), func(t *testing.T) { checkSharedSourcePort(t, prefix.Addr(), prefix.Masked()) })
+		t.Run(prefix.Addr().String(), func(t *testing.T) { checkSharedSourcePort(t, newHost(t), prefix.Addr(), prefix.Masked()) })
+		t.Run(prefix.Addr().String()+" with the rules for old kernels", func(t *testing.T) {
+			h := newHost(t)
+			h.k.hidesPort = true
+			checkSharedSourcePort(t, h, prefix.Addr(), prefix.Masked())
+		})
 	}
 }
 
-func checkSharedSourcePort(t *testing.T, server netip.Addr, clients netip.Prefix) {
+func TestKeepsEarlySocket(t *testing.T) {
+	for release, want := range map[string]bool{
+		"": true, "5.15.0-91-generic": true, "6.1.0-37-amd64": true, "6.8.0-1021-azure": true, "6.12.38+deb13-amd64": false, "7.0.0": false,
+	} {
+		if got := keepsEarlySocket(release); got != want {
+			t.Errorf("%q: got %t, want %t", release, got, want)
+		}
+	}
+}
+
+func checkSharedSourcePort(t *testing.T, h *host, server netip.Addr, clients netip.Prefix) {
 	const directPort = 5434
-	h := newHost(t)
 	layout := BypassLayout{Server: server, Addresses: []netip.Addr{server}, Clients: []netip.Prefix{clients}}
 	lasting := BypassPorts{Ports: []uint16{proxyPort, directPort}, For: longTTL}
 	must.Succeed(t, h.k.RenewBypass(t.Context(), &layout, BypassLease{New: lasting, Sessions: lasting}))
@@ -73,6 +87,10 @@ func checkSharedSourcePort(t *testing.T, server netip.Addr, clients netip.Prefix
 		expectDropped(t, "a request", s.sendRequest(shortTimeout))
 		expectDropped(t, "a reply", s.sendReply(shortTimeout))
 	}
+	if !h.k.hidesPort {
+		return
+	}
+	nft(t, newHost(t).ns, "flush ruleset\n"+nft(t, h.ns, "list ruleset")) // a saved copy of these rules loads
 	// While the table is replaced, a packet may miss a chain. It then passes the gate with the hidden port, and must not arrive.
 	nft(t, h.ns, "delete table inet other; flush chain inet pgha_bypass restore_port")
 	expectDropped(t, "a request with the hidden port", idle.sendRequest(shortTimeout))

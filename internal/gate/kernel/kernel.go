@@ -71,6 +71,7 @@ type Kernel struct {
 	netns int // file descriptor of a network namespace, 0 for the process's own
 	clock gate.Clock
 
+	hidesPort  bool   // the bypass needs the rules against early demux
 	beforeSend func() // tests stop here between computing and sending
 
 	mu                sync.Mutex     // one transaction at a time
@@ -98,6 +99,7 @@ func New(log *slog.Logger, port uint16, opts ...Option) (*Kernel, error) {
 		return nil, errors.New("create gate: the port is 0")
 	}
 	k := &Kernel{log: log.With("component", "gate"), port: port, clock: gate.SystemClock{}, beforeSend: func() {}}
+	k.hidesPort = keepsEarlySocket(linuxRelease())
 	for _, opt := range opts {
 		opt(k)
 	}

@@ -1,6 +1,7 @@
 package kernel
 
 import (
+	"slices"
 	"time"
 
 	"github.com/google/nftables"
@@ -80,13 +81,13 @@ func layout(port uint16) []chain {
 
 func rule(match []expr.Any, then ...expr.Any) []expr.Any { return append(match, then...) }
 
+func isTCP() []expr.Any {
+	return []expr.Any{&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1}, equals(unix.IPPROTO_TCP)}
+}
+
 // tcpPort loads one of a TCP packet's ports into register 1.
 func tcpPort(offset uint32) []expr.Any {
-	return []expr.Any{
-		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{unix.IPPROTO_TCP}},
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: offset, Len: 2},
-	}
+	return slices.Concat(isTCP(), []expr.Any{&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: offset, Len: 2}})
 }
 
 func inSet(offset uint32, set string) []expr.Any {

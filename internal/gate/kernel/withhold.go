@@ -45,7 +45,7 @@ func (k *Kernel) Withhold(ctx context.Context, clients []netip.AddrPort, minLeng
 		l.nft.AddTable(withholdTable)
 		output := chain{name: chainOutput, hook: nftables.ChainHookOutput}
 		for field, elements := range families {
-			addressType := map[uint32]nftables.SetDatatype{4: nftables.TypeIPAddr, 16: nftables.TypeIP6Addr}[field.length]
+			addressType := field.keyType()
 			set := &nftables.Set{
 				Table: withholdTable, Name: "clients_" + addressType.Name, HasTimeout: true, Timeout: WithholdTimeout,
 				KeyType: nftables.MustConcatSetType(addressType, nftables.TypeInetService),
