@@ -182,9 +182,11 @@ func confirmAndChangeConfig(c *cli.Context, req api.SettingsRequest) error {
 	if err != nil {
 		return err
 	}
-	// A script that turns the pooler on needs no --yes. The operation prints the notes before it stores the change.
+	// A script that turns the pooler on or its reset off needs no --yes. The operation prints the notes before it stores the change.
 	askAboutPooler := isTerminal(os.Stdin) &&
-		slices.ContainsFunc(p.Diff, func(d config.Diff) bool { return d.Key == "pooler" && d.New == "transaction" })
+		slices.ContainsFunc(p.Diff, func(d config.Diff) bool {
+			return d.Key == "pooler" && d.New == "transaction" || d.Key == "pool_reset" && d.New == "off"
+		})
 	if len(impactWarnings(p, c.Bool("restart"))) == 0 && !askAboutPooler {
 		return changeConfig(c, req)
 	}

@@ -92,7 +92,7 @@ func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []join
 		s.Progress("note: this host's network has a single address (%s), and no other client can connect: "+
 			"pgha config set clients+=NETWORK", nets[0])
 	}
-	s.notePooler(ctx, settings.Pooler)
+	s.notePooler(ctx, settings)
 	s.noteClock(time.Now())
 	sans, err := o.certificateNames()
 	if err != nil {
@@ -142,11 +142,12 @@ func (s *Setup) noteEndOfLife(major int, now time.Time) {
 }
 
 // notePooler reports what applications must change if the new cluster starts with transaction pooling.
-func (s *Setup) notePooler(ctx context.Context, mode string) {
-	if mode != string(pgbouncer.Transaction) {
+func (s *Setup) notePooler(ctx context.Context, initial cluster.Settings) {
+	if initial.Pooler != string(pgbouncer.Transaction) {
 		return
 	}
-	for _, note := range settings.TransactionPoolingNotes(programs.ExpectedPoolerVersion(ctx)) {
+	notes := settings.TransactionPoolingNotes(programs.ExpectedPoolerVersion(ctx))
+	for _, note := range append(notes, settings.PoolResetWarnings(cluster.Settings{}, initial)...) {
 		s.Progress("note: %s", note)
 	}
 }

@@ -42,6 +42,8 @@ var guards = map[string]guard{
 	"task prepare-restore .to.position": {"restore.parseRequest", "RequireOneVersion"},
 	"task show-past .position":          {"restore.parseRequest", "RequireOneVersion"},
 
+	"task try-settings at POST /v1/settings/try .settings.no_pool_reset": {"settings.checkMembers", "RequireOneVersion"},
+
 	"route GET /v1/rewind":        {"assets/launcher/pgha_damage.py", "NOT_FOUND"},
 	"task restore-database":       {"restore.checkDatabase", "RequireOneVersion"},
 	"task probe-data":             {"integrity.exclusionReason", "Version"},

@@ -217,6 +217,8 @@ type Settings struct {
 	Pooler string `json:"pooler,omitempty"`
 	// PoolSize is the number of server connections per user, database and node in transaction pooling; 0 for [DefaultPoolSize].
 	PoolSize int `json:"pool_size,omitzero"`
+	// NoPoolReset lets the clients of transaction pooling inherit each other's session state, which saves a round trip.
+	NoPoolReset bool `json:"no_pool_reset,omitzero"`
 	// DirectPort leads to the primary without the pooler, on every data node; 0 for none.
 	DirectPort uint16 `json:"direct_port,omitempty"`
 	// Floating has the addresses that follow the primary: at most one for each site.

@@ -50,6 +50,8 @@ var settings = []setting{
 	single("pool_size", "PostgreSQL sessions per user, database and data node with pooler=transaction: 1 to 1000",
 		func(s *cluster.Settings) *int { return &s.PoolSize }, parsePoolSize,
 		func(n int) string { return strconv.Itoa(cmp.Or(n, cluster.DefaultPoolSize)) }).needsOneVersion(),
+	onByDefault("pool_reset", "on: pooler=transaction resets a session after each transaction; off is faster, but clients inherit its state",
+		func(s *cluster.Settings) *bool { return &s.NoPoolReset }).needsOneVersion(),
 	optional("direct_port", "a port that connects to the primary without the pooler, for migrations and pg_dump: off, or a port such as 5434",
 		func(s *cluster.Settings) *uint16 { return &s.DirectPort }, cluster.ParseDirectPort),
 	offByDefault("bypass", "on: connections to the primary's host reach PostgreSQL through the kernel, without HAProxy; on in new clusters",

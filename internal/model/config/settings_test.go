@@ -122,6 +122,8 @@ func TestNeedsOneVersion(t *testing.T) {
 		{"strict", "off", "on", true},
 		{"strict", "on", "on", false},
 		{"strict", "on", "off", false},
+		{"pool_reset", "on", "off", true},
+		{"pool_reset", "off", "on", false},
 		{"warm_cache", "on", "off", true},
 		{"warm_cache", "off", "on", false},
 		{"host_events", "off", "azure", true},

@@ -182,7 +182,7 @@ func (m *Manager) writePoolerFiles(ctx context.Context, w node.World, user *supe
 		PoolSize: poolSize(w.Settings), Clients: min(maxPoolerClients, m.clientLimit(w)),
 		Bundle: file("pooler.pem"), CAFile: file("ca.pem"), SocketDir: m.n.Paths.PoolerRun(),
 		HBAFile: file("hba.conf"), UsersFile: file("users.txt"),
-		Audit: w.Settings.Audit,
+		Audit: w.Settings.Audit, NoReset: w.Settings.NoPoolReset,
 		Peers: m.poolerPeers(w), RelayDir: m.cancelDir(), ServerSSLMode: mode, StartedWithoutTracking: m.pooler.lacksTracking,
 	}
 	server, err := os.ReadFile(m.n.PKI.BundlePath(pki.RoleServer))

@@ -90,6 +90,7 @@ func (m *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 	}
 	p.Warnings = append(p.Warnings, poolerWarnings(before, p.next)...)
 	m.warnOfTransactionPooling(ctx, p)
+	p.Warnings = append(p.Warnings, PoolResetWarnings(before, p.next)...)
 	if err := m.checkPoolSize(ctx, p); err != nil {
 		return nil, config.BadRequest(err)
 	}

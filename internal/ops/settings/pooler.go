@@ -34,6 +34,17 @@ func (m *Manager) warnOfTransactionPooling(ctx context.Context, p *plan) {
 	p.Warnings = append(p.Warnings, TransactionPoolingNotes(versions...)...)
 }
 
+// PoolResetWarnings states the risk of pool_reset=off when it is set, and again when it takes effect.
+func PoolResetWarnings(before, next cluster.Settings) []string {
+	startsPooling := next.Pooler == string(pgbouncer.Transaction) && before.Pooler != next.Pooler
+	if !next.NoPoolReset || before.NoPoolReset && !startsPooling {
+		return nil
+	}
+	return []string{"with pool_reset=off and pooler=transaction, clients of the same user and database inherit each other's settings, " +
+		"roles, temporary tables and advisory locks. One SET without LOCAL can show a tenant's rows to another, and one pg_dump " +
+		"empties the search_path of other clients. Use it only if no client keeps session state"}
+}
+
 // reservedConnections are left for superusers, pgha and the pooler's password lookups.
 const reservedConnections = 15
 

@@ -3,6 +3,8 @@ package settings
 import (
 	"strings"
 	"testing"
+
+	"pgha/internal/model/cluster"
 )
 
 func TestTransactionPoolingNotes(t *testing.T) {
@@ -24,6 +26,20 @@ func TestTransactionPoolingNotes(t *testing.T) {
 			if strings.Contains(text, unwanted) {
 				t.Errorf("%q: the notes have %q:\n%s", c.versions, unwanted, text)
 			}
+		}
+	}
+}
+
+func TestPoolResetWarnings(t *testing.T) {
+	safe := cluster.Settings{Pooler: "transaction"}
+	unused := cluster.Settings{NoPoolReset: true}
+	risky := cluster.Settings{Pooler: "transaction", NoPoolReset: true}
+	for i, c := range []struct {
+		before, next cluster.Settings
+		want         int
+	}{{safe, risky, 1}, {safe, unused, 1}, {unused, risky, 1}, {risky, risky, 0}, {risky, safe, 0}, {risky, unused, 0}, {unused, safe, 0}} {
+		if got := PoolResetWarnings(c.before, c.next); len(got) != c.want {
+			t.Errorf("case %d: got %q, want %d warnings", i, got, c.want)
 		}
 	}
 }

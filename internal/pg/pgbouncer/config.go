@@ -62,6 +62,8 @@ type Config struct {
 	// connection and PostgreSQL sets the limit.
 	PoolSize int
 	Clients  int // client limit; default 2000
+	// NoReset omits the reset after each transaction. With [Session], a connection is still reset when its client leaves.
+	NoReset bool
 
 	// Bundle is a PEM file with key, certificate and CA, used towards both clients and PostgreSQL.
 	Bundle string
