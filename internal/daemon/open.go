@@ -82,6 +82,6 @@ func (d *Daemon) openDataNode() error {
 		Hooks: func() (programs.Hooks, error) { return gatekeeper.InstallHooks(d.Paths) }, Observe: d.observe,
 		Voters: d.etcd.DescribeQuorumWait, ArchiveCommand: d.backups.ArchiveCommand,
 		LostMembers: d.selfFence.LostMembers, EtcdAddr: d.etcd.ClientAddr(), Foreground: d.opts.Foreground, BinaryPath: d.image.Installed,
-		SettingsParts: d.settingsParts(),
+		SettingsParts: d.settingsParts(), OnTrial: d.image.OnTrial,
 	})
 }

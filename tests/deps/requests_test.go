@@ -49,6 +49,7 @@ var guards = map[string]guard{
 	"task probe-data":             {"integrity.exclusionReason", "Version"},
 	"task scan-data":              {"integrity.exclusionReason", "Version"},
 	"task scan-data-progress":     {"integrity.exclusionReason", "Version"},
+	"task pooler-needs":           {"programs.AskPoolerNeeds", "knowsOnlyFormerLookup"},
 	"task top-history":            {"sessions.askDataNodes", "failures"},
 	"route POST /v1/disk-failure": {"node.sendDiskNotice", "runs an older version"},
 }

@@ -28,6 +28,7 @@ func testPooledClients(t *testing.T, c *clustertest.Cluster) {
 			"CREATE TABLE wide AS SELECT repeat(md5(i::text), 8) AS pad FROM generate_series(1, 200000) i; GRANT SELECT ON wide TO app")
 	})
 
+	c.Scenario(t, "new databases", func(t *testing.T) { testPooledNewDatabases(t, c) })
 	c.Scenario(t, "new defaults of a role", func(t *testing.T) { testPooledRoleDefaults(t, c) })
 	c.Scenario(t, "switchover", func(t *testing.T) {
 		stalled := startStalledClients(t, c, "n1", 30)

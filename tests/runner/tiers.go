@@ -32,7 +32,7 @@ var (
 	debian12Tests = []string{"TestCollationOfAnotherRelease"}
 	// faultTests inject every fault that does not starve other tests.
 	faultTests  = []string{"TestFailover", "TestEveryFault", "TestEverySiteFault", "TestForcedFailoverAfterRollback"}
-	poolerTests = []string{"TestPooledClients", "internal/pg/pgbouncer"}
+	poolerTests = []string{"TestPooledClients", "TestPoolerOfRelease", "internal/pg/pgbouncer"}
 )
 
 // group is the part of a tier that one go test command runs. The groups of a tier run concurrently.

@@ -28,6 +28,9 @@ type Manager struct {
 	probedDatabases atomic.Pointer[[]string]
 	brokenLookups   sync.Map // names of the databases in which the pooler's function must be installed again
 
+	// accessMu serializes grants on databases, which PostgreSQL refuses to run concurrently.
+	accessMu sync.Mutex
+
 	mu   sync.Mutex
 	deps dependencyState
 }

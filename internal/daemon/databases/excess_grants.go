@@ -25,7 +25,7 @@ func (m *Manager) revokeExcessGrants(ctx context.Context, c *pgx.Conn) error {
 	// Users created with --db have an explicit CONNECT privilege.
 	err := c.QueryRow(ctx, `SELECT shobj_description($1::text::regrole, 'pg_authid') IS NOT NULL, ARRAY(
 		SELECT datname::text FROM pg_database WHERE `+pgsession.Connectable+` AND EXISTS (SELECT FROM aclexplode(datacl)
-			WHERE grantee NOT IN (0, datdba) AND grantee::regrole::text !~ '^(pgha_|rewinder$)'))`, patroni.MonitorUser).Scan(&done, &databases)
+			WHERE grantee NOT IN (0, datdba) AND grantee::regrole::text !~ '^(pg_|pgha_|rewinder$)'))`, patroni.MonitorUser).Scan(&done, &databases)
 	if err != nil || done {
 		return err
 	}

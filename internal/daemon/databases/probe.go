@@ -14,6 +14,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/schedule"
 	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbouncer"
 	"pgha/internal/pg/postgres"
 )
 
@@ -86,6 +87,7 @@ func (m *Manager) probeLogin(ctx context.Context, database string, isRetry bool)
 		return nil
 	case pg.Message == "bouncer config error": // PgBouncer hides the error of its password lookup
 		m.brokenLookups.Store(database, true)
+		m.brokenLookups.Store(pgbouncer.AuthDatabase, true)
 		return fmt.Errorf("%s: the pooler cannot look up passwords, and pgha logs pgbouncer has the server's error", pg.Message)
 	}
 	return errors.New(pg.Message)

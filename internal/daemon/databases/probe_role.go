@@ -25,8 +25,7 @@ SELECT format(sql, $1, $2::text) FROM r, unnest(ARRAY[
 WHERE sql IS NOT NULL AND (rolcanlogin AND rolpassword = $2 AND rolconnlimit = -1
 	AND NOT (rolsuper OR rolcreatedb OR rolcreaterole OR rolreplication OR rolbypassrls)) IS NOT TRUE`
 
-const probeGrantsSQL = `SELECT format('GRANT CONNECT ON DATABASE %I TO %I', datname, $1::text) FROM pg_database
-WHERE ` + probedDatabase + ` AND NOT has_database_privilege($1::name, oid, 'CONNECT')`
+const closedToProbe = probedDatabase + " AND NOT has_database_privilege($1::name, d.oid, 'CONNECT')"
 
 // admitProbe creates or repairs the role of loginProbeJob on the primary, and lets it connect to the databases.
 func (m *Manager) admitProbe(ctx context.Context, c *pgx.Conn) error {
@@ -43,8 +42,9 @@ func (m *Manager) admitProbe(ctx context.Context, c *pgx.Conn) error {
 	if err := execListed(ctx, c, probeRoleSQL, patroni.ProbeUser, verifier); err != nil {
 		return fmt.Errorf("create the role %s: %w", patroni.ProbeUser, err)
 	}
+	m.arrangeOwnAccess(ctx, c)
 	// A database may be dropped or changed meanwhile. The probe skips it until the next pass has granted the privilege.
-	if err := execListed(ctx, c, probeGrantsSQL, patroni.ProbeUser); err != nil {
+	if err := m.admitOwnRole(ctx, c, patroni.ProbeUser, closedToProbe); err != nil {
 		m.n.Log.Debug("cannot let the login probe into all databases", "err", err)
 	}
 	return nil

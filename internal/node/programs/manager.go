@@ -114,6 +114,8 @@ type Host struct {
 	Voters func() string
 	// LostMembers returns the members that a quorum recovery dropped.
 	LostMembers func() []cluster.Member
+	// OnTrial reports whether this version runs on trial during an upgrade.
+	OnTrial func() bool
 	// SettingsParts names the reconcile steps that apply the settings.
 	SettingsParts []api.Code
 	// EtcdAddr is where Patroni finds etcd.

@@ -58,6 +58,7 @@ type poolerState struct {
 	ready     bool // clients are routed through the pooler
 	enabledAt time.Time
 	version   string
+	lookup    pgbouncer.Lookup
 	relay     net.Listener // for cancel requests
 	// lacksTracking is as in pgbouncer.Config.StartedWithoutTracking.
 	lacksTracking bool
@@ -117,6 +118,7 @@ func (m *Manager) ReconcilePooler(ctx context.Context, w node.World) error {
 	}
 	m.n.ProblemContext(ctx, api.CodePoolerInstall, nil) // it may have been installed manually
 	m.detectPoolerFeatures(ctx)
+	m.pooler.lookup = m.choosePoolerLookup(ctx, w)
 	changed, err := m.writePoolerFiles(ctx, w, user)
 	if err != nil {
 		return err
@@ -148,7 +150,7 @@ func (m *Manager) ReconcilePooler(ctx context.Context, w node.World) error {
 	if m.pooler.ready {
 		return nil
 	}
-	err = m.probePoolerLogin(ctx)
+	err = m.probePoolerLogin(ctx, m.pooler.lookup)
 	m.pooler.ready = err == nil
 	if m.pooler.ready {
 		return fsx.WriteFile(m.poolerReadyMarker(), nil, 0o600, fsx.KeepOwner, fsx.KeepOwner)
@@ -182,7 +184,7 @@ func (m *Manager) writePoolerFiles(ctx context.Context, w node.World, user *supe
 		PoolSize: poolSize(w.Settings), Clients: min(maxPoolerClients, m.clientLimit(w)),
 		Bundle: file("pooler.pem"), CAFile: file("ca.pem"), SocketDir: m.n.Paths.PoolerRun(),
 		HBAFile: file("hba.conf"), UsersFile: file("users.txt"),
-		Audit: w.Settings.Audit, NoReset: w.Settings.NoPoolReset,
+		Audit: w.Settings.Audit, NoReset: w.Settings.NoPoolReset, Lookup: m.pooler.lookup,
 		Peers: m.poolerPeers(w), RelayDir: m.cancelDir(), ServerSSLMode: mode, StartedWithoutTracking: m.pooler.lacksTracking,
 	}
 	server, err := os.ReadFile(m.n.PKI.BundlePath(pki.RoleServer))
@@ -212,7 +214,7 @@ func (m *Manager) writePoolerFiles(ctx context.Context, w node.World, user *supe
 }
 
 // probePoolerLogin logs in to the primary as PgBouncer does and runs its user lookup.
-func (m *Manager) probePoolerLogin(ctx context.Context) error {
+func (m *Manager) probePoolerLogin(ctx context.Context, lookup pgbouncer.Lookup) error {
 	p := m.pooler.process.Load()
 	if p == nil || p.Status().State != supervisor.Running {
 		return errors.New("PgBouncer does not run yet")
@@ -236,7 +238,7 @@ func (m *Manager) probePoolerLogin(ctx context.Context) error {
 		return fmt.Errorf("prepare connection: %w", err)
 	}
 	c.Host, c.Port = "127.0.0.1", poolerPort
-	c.User, c.Database = pgbouncer.AuthUser, "postgres"
+	c.User, c.Database = pgbouncer.AuthUser, pgbouncer.AuthDatabase
 	c.Fallbacks = nil
 	c.TLSConfig = &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: roots, ServerName: c.Host, MinVersion: tls.VersionTLS12}
 	m.n.PKI.AcceptServerCert(c.TLSConfig)
@@ -251,7 +253,7 @@ func (m *Manager) probePoolerLogin(ctx context.Context) error {
 		return fmt.Errorf("log in as the pooler: %w", err)
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	if _, err := conn.Exec(ctx, pgbouncer.ReadySQL); err != nil {
+	if _, err := conn.Exec(ctx, lookup.ReadySQL()); err != nil {
 		return fmt.Errorf("look up a user as the pooler: %w", err)
 	}
 	return nil

@@ -52,5 +52,6 @@ func (m *Manager) RegisterTasks(n *node.Node) {
 	resumePoolerTask.Register(n, m.resumeLocalPooler)
 	cancelTask.Register(n, m.cancelLocal)
 	PoolerVersionTask.Register(n, m.reportPoolerVersion)
+	poolerNeedsTask.Register(n, m.reportPoolerNeeds)
 	CheckDirectPortTask.Register(n, m.checkDirectPort)
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/pg/sqladmin"
 )
 
 // createDatabase uses the import's unique name until the OID is recorded. The connection limit admits only superusers.
@@ -121,7 +123,7 @@ func (j *job) copyProperties(ctx context.Context) error {
 	// An earlier attempt may have granted more.
 	script, err := column[string](ctx, j.dst, `SELECT DISTINCT format('REVOKE ALL ON DATABASE %I FROM %s', datname,
 		coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC')) FROM pg_database, aclexplode(coalesce(datacl, acldefault('d', datdba)))
-		WHERE datname = current_database() AND grantee::regrole::text !~ '^pgha_'`)
+		WHERE datname = current_database() AND grantee::regrole::text !~ '^(pgha_|`+sqladmin.AccessRole+`$)'`)
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package pgbouncer
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -64,6 +65,7 @@ type Config struct {
 	Clients  int // client limit; default 2000
 	// NoReset omits the reset after each transaction. With [Session], a connection is still reset when its client leaves.
 	NoReset bool
+	Lookup  Lookup // default CurrentLookup
 
 	// Bundle is a PEM file with key, certificate and CA, used towards both clients and PostgreSQL.
 	Bundle string
@@ -113,6 +115,21 @@ func (c Config) validate() error {
 	return errors.Join(errs...)
 }
 
+// databaseEntry is a line of the section [databases], without the server's address.
+type databaseEntry struct{ Name, Options string }
+
+// databases sets auth_dbname in the entry and not globally, where it would outlast the reload of an older pgha's file.
+func (c Config) databases() []databaseEntry {
+	await := " connect_query='" + strings.ReplaceAll(c.Lookup.awaitSQL(), "'", "''") + "'"
+	switch {
+	case c.Lookup == FormerLookup:
+		return []databaseEntry{{"*", ""}}
+	case HasAuthDatabase(c.Version):
+		return []databaseEntry{{authAlias, " dbname=" + AuthDatabase + await}, {"*", " auth_dbname=" + authAlias}}
+	}
+	return []databaseEntry{{"*", await}}
+}
+
 var parseTemplate = sync.OnceValues(func() (*template.Template, error) {
 	return template.New("pgbouncer.ini.tmpl").ParseFS(assets.Templates, "pgbouncer.ini.tmpl")
 })
@@ -122,6 +139,7 @@ func Render(c Config) ([]byte, error) {
 	if c.Clients == 0 {
 		c.Clients = defaultMaxClients
 	}
+	c.Lookup = cmp.Or(c.Lookup, CurrentLookup)
 	if err := c.validate(); err != nil {
 		return nil, fmt.Errorf("render PgBouncer's configuration: %w", err)
 	}
@@ -140,13 +158,14 @@ func Render(c Config) ([]byte, error) {
 	var out bytes.Buffer
 	err = t.Execute(&out, struct {
 		Config
-		AuthUser, AuthQuery, ConsoleUser, Ciphers, Reset string
-		Lifetime                                         int
-		PeerID                                           uint16
-		PeerIDs                                          []uint16
-		TracksPrepared, TracksExtra                      bool
-	}{c, AuthUser, authQuery, consoleUser, ciphers, resetQuery, serverLifetime, PeerID(c.Self), slices.Compact(peers),
-		TracksPreparedStatements(c.Version), TracksIntervalStyle(c.Version)})
+		AuthUser, ConsoleUser, Ciphers, Reset string
+		Lifetime                              int
+		PeerID                                uint16
+		PeerIDs                               []uint16
+		TracksPrepared, TracksExtra           bool
+		Databases                             []databaseEntry
+	}{c, AuthUser, consoleUser, ciphers, resetQuery, serverLifetime, PeerID(c.Self), slices.Compact(peers),
+		TracksPreparedStatements(c.Version), TracksIntervalStyle(c.Version), c.databases()})
 	if err != nil {
 		return nil, fmt.Errorf("render PgBouncer's configuration: %w", err)
 	}
@@ -164,7 +183,7 @@ func HBA(md5 bool, reserved ...string) []byte {
 	return []byte(`# Written by pgha; changes made here are overwritten.
 local pgbouncer ` + consoleUser + ` trust
 local all all reject
-hostssl pgbouncer all 0.0.0.0/0 reject
+hostssl pgbouncer,` + authAlias + ` all 0.0.0.0/0 reject
 hostssl all ` + rejected + ` 0.0.0.0/0 reject
 hostssl all all 0.0.0.0/0 ` + method + "\n")
 }

@@ -110,7 +110,7 @@ func newFixtureOf(t *testing.T, mode Mode, program string, args ...string) *fixt
 	b.console = Console{SocketDir: b.conf.SocketDir, Port: testPort, Idle: &IdleSession{}}
 
 	c := b.superuser(t)
-	for _, sql := range append(append(RoleSQL(), FunctionSQL()...), "CREATE ROLE app LOGIN PASSWORD 'secret'",
+	for _, sql := range append(RoleSQL(), strings.Join(CurrentLookup.InstallSQL(), ";"), "CREATE ROLE app LOGIN PASSWORD 'secret'",
 		"CREATE ROLE old LOGIN PASSWORD 'secret' VALID UNTIL '2000-01-01'", "CREATE ROLE off NOLOGIN PASSWORD 'secret'") {
 		_, err := c.Exec(t.Context(), sql)
 		must.Succeed(t, err)

@@ -28,7 +28,7 @@ func TestLogin(t *testing.T) {
 	if currentUser != "app" || !encrypted {
 		t.Errorf("logged in as %s, encrypted: %t", currentUser, encrypted)
 	}
-	for _, sql := range []string{"SELECT * FROM pgha_pooler.login('app')", "SELECT * FROM pg_authid"} {
+	for _, sql := range []string{"SELECT * FROM pg_pgha.verifier('app')", "SELECT * FROM pg_authid"} {
 		_, err := c.Exec(t.Context(), sql)
 		checkErrorContains(t, err, "permission denied")
 	}
@@ -43,13 +43,13 @@ func TestLogin(t *testing.T) {
 	checkErrorContains(t, err, "unsupported startup parameter: statement_timeout")
 	// A database without privileges for PUBLIC.
 	for _, sql := range []string{`CREATE DATABASE "Own ""one"""`, `REVOKE ALL ON DATABASE "Own ""one""" FROM PUBLIC`,
-		`GRANT CONNECT ON DATABASE "Own ""one""" TO app`} {
+		`GRANT CONNECT ON DATABASE "Own ""one""" TO app, ` + AuthUser} {
 		_, err := b.superuser(t).Exec(t.Context(), sql)
 		must.Succeed(t, err)
 	}
 	privateDB, err := pgx.Connect(t.Context(), fmt.Sprintf(`host=%s port=%d user=postgres dbname='Own "one"'`, b.pgDir, testPort))
 	must.Succeed(t, err)
-	_, err = privateDB.Exec(t.Context(), strings.Join(FunctionSQL(), ";"))
+	_, err = privateDB.Exec(t.Context(), strings.Join(CurrentLookup.InstallSQL(), ";"))
 	must.Succeed(t, err)
 	must.Succeed(t, privateDB.Close(t.Context()))
 	_, err = b.dial(t, "app", "secret", `Own "one"`)

@@ -3,12 +3,11 @@ package pgbouncer
 import "fmt"
 
 const (
-	// AuthUser is the role that PgBouncer uses to fetch a client's password verifier. It has no other privileges and
+	// AuthUser is the role that PgBouncer uses to fetch a client's password verifier. It can read no data, and
 	// authenticates by certificate.
 	AuthUser = "pgha_pooler"
 
-	authSchema = "pgha_pooler"
-	authQuery  = "SELECT name, verifier FROM " + authSchema + ".login($1)"
+	formerSchema = "pgha_pooler"
 )
 
 // RoleSQL returns idempotent statements that create [AuthUser].
@@ -19,7 +18,7 @@ ALTER ROLE %[1]s LOGIN NOSUPERUSER NOCREATEDB NOCREATEROLE NOREPLICATION NOBYPAS
 END$$`, AuthUser)}
 }
 
-// claimSchemaSQL ensures that superusers own the schema and its functions: any other owner could have PgBouncer run
+// claimSchemaSQL ensures that superusers own the former schema and its functions: any other owner could have PgBouncer run
 // that owner's code. A foreign schema is renamed, since it may hold data, and loses the function of earlier versions.
 // The catalog is read with a safe search path. The changes run with the caller's path, which event triggers expect.
 const claimSchemaSQL = `DO $$DECLARE
@@ -30,11 +29,11 @@ BEGIN
   SET LOCAL search_path = pg_catalog, pg_temp;
   SELECT NOT EXISTS (SELECT FROM pg_roles r WHERE NOT rolsuper
       AND (r.oid = nspowner OR r.oid IN (SELECT proowner FROM pg_proc WHERE pronamespace = n.oid)))
-    INTO safe FROM pg_namespace n WHERE nspname = '` + authSchema + `';
+    INTO safe FROM pg_namespace n WHERE nspname = '` + formerSchema + `';
   IF safe IS NOT TRUE THEN
     SELECT concat(string_agg(format('DROP FUNCTION %s CASCADE;', p.oid::regprocedure), ''),
-        CASE WHEN NOT safe THEN 'ALTER SCHEMA ` + authSchema + ` RENAME TO ` + authSchema + `_' || left(gen_random_uuid()::text, 8) END,
-        '; CREATE SCHEMA ` + authSchema + `')
+        CASE WHEN NOT safe THEN 'ALTER SCHEMA ` + formerSchema + ` RENAME TO ` + formerSchema + `_' || left(gen_random_uuid()::text, 8) END,
+        '; CREATE SCHEMA ` + formerSchema + `')
       INTO changes FROM pg_proc p
       WHERE proname = 'login' AND prosecdef AND '` + AuthUser + `'::regrole IN (SELECT grantee FROM aclexplode(proacl));
   END IF;
@@ -42,20 +41,21 @@ BEGIN
   IF changes IS NOT NULL THEN EXECUTE changes; END IF;
 END$$`
 
-// FunctionSQL returns idempotent statements that let [AuthUser] connect to the current database and create the function that
-// returns a login role's password verifier. The function reads superuser-only data, so no other role may call it and it searches
-// only pg_catalog. It omits LDAP users: a password that is still stored for one must not open a pooled connection.
+// InstallSQL returns idempotent statements that create the function in the current database. They must run in one transaction.
+// The function reads superuser-only data, so only [AuthUser] may call it and it searches only pg_catalog. It omits LDAP users:
+// a password that is still stored for one must not open a pooled connection.
 //
 // Privileges are not enough: default privileges and restores can widen them, and in a new database the owner's code can run as
 // [AuthUser] before these statements do. So the function answers only a direct call in that user's session.
-func FunctionSQL() []string {
-	const login = authSchema + ".login(pg_catalog.text)"
+func (l Lookup) InstallSQL() []string {
+	createSchema := "SET LOCAL allow_system_table_mods = on; CREATE SCHEMA IF NOT EXISTS " + l.schema + "; RESET allow_system_table_mods"
+	if l == FormerLookup {
+		createSchema = claimSchemaSQL
+	}
 	return []string{
-		// PUBLIC may lack CONNECT, as it does in databases that pgha creates.
-		"DO $$BEGIN EXECUTE pg_catalog.format('GRANT CONNECT ON DATABASE %I TO " + AuthUser + "', pg_catalog.current_database()); END$$",
-		claimSchemaSQL,
-		"REVOKE ALL ON SCHEMA " + authSchema + " FROM PUBLIC",
-		`CREATE OR REPLACE FUNCTION ` + authSchema + `.login(who pg_catalog.text, OUT name pg_catalog.text, OUT verifier pg_catalog.text) RETURNS SETOF pg_catalog.record
+		createSchema,
+		"REVOKE ALL ON SCHEMA " + l.schema + " FROM PUBLIC",
+		`CREATE OR REPLACE FUNCTION ` + l.function() + `(who pg_catalog.text, OUT name pg_catalog.text, OUT verifier pg_catalog.text) RETURNS SETOF pg_catalog.record
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE stack text;
 BEGIN
@@ -68,11 +68,24 @@ BEGIN
     AND (rolvaliduntil IS NULL OR rolvaliduntil > now())
     AND (rolsuper OR oid NOT IN (SELECT member FROM pg_auth_members WHERE roleid = to_regrole('pgha_ldap')));
 END$$`,
-		"REVOKE ALL ON FUNCTION " + login + " FROM PUBLIC",
-		"GRANT USAGE ON SCHEMA " + authSchema + " TO " + AuthUser,
-		"GRANT EXECUTE ON FUNCTION " + login + " TO " + AuthUser,
+		"REVOKE ALL ON FUNCTION " + l.signature() + " FROM PUBLIC",
+		"GRANT USAGE ON SCHEMA " + l.schema + " TO " + AuthUser,
+		"GRANT EXECUTE ON FUNCTION " + l.signature() + " TO " + AuthUser,
 	}
 }
 
-// ReadySQL checks that the verifier lookup works. It must run as [AuthUser].
-const ReadySQL = "SELECT pg_catalog.count(*) FROM " + authSchema + ".login('')"
+// RemoveSQL returns a statement that drops the function from the current database, and its schema if that is then empty.
+// It leaves a schema alone that no superuser owns.
+func (l Lookup) RemoveSQL() string {
+	return fmt.Sprintf(`DO $$BEGIN
+IF EXISTS (SELECT FROM pg_catalog.pg_namespace JOIN pg_catalog.pg_roles r ON r.oid OPERATOR(pg_catalog.=) nspowner
+    WHERE nspname OPERATOR(pg_catalog.=) '%[1]s' AND rolsuper) THEN
+  DROP FUNCTION IF EXISTS %[2]s;
+  BEGIN
+    DROP SCHEMA %[1]s;
+  EXCEPTION WHEN dependent_objects_still_exist THEN
+    REVOKE ALL ON SCHEMA %[1]s FROM %[3]s;
+  END;
+END IF;
+END$$`, l.schema, l.signature(), AuthUser)
+}

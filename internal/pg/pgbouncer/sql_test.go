@@ -17,10 +17,11 @@ func TestOnlyThePoolerReadsVerifiers(t *testing.T) {
 		return err
 	}
 	must.Succeed(t, exec("ALTER DATABASE postgres OWNER TO app"))
+	must.Succeed(t, exec(strings.Join(FormerLookup.InstallSQL(), ";")))
 	for i, object := range []string{"SCHEMA pgha_pooler", "FUNCTION pgha_pooler.login"} {
 		must.Succeed(t, exec("CREATE TABLE pgha_pooler.kept (); ALTER "+object+" OWNER TO app"))
 		for range 2 {
-			must.Succeed(t, exec(strings.Join(FunctionSQL(), ";")))
+			must.Succeed(t, exec(strings.Join(FormerLookup.InstallSQL(), ";")))
 		}
 		var owners string
 		var tables int
@@ -32,13 +33,15 @@ func TestOnlyThePoolerReadsVerifiers(t *testing.T) {
 		}
 	}
 
-	must.Succeed(t, exec("GRANT USAGE ON SCHEMA pgha_pooler TO app; GRANT EXECUTE ON FUNCTION pgha_pooler.login TO app"))
-	app, err := b.dial(t, "app", "secret", "postgres")
-	must.Succeed(t, err)
-	_, err = app.Exec(t.Context(), ReadySQL)
-	checkErrorContains(t, err, "only PgBouncer")
+	app := b.dialApp(t)
+	for _, l := range []Lookup{FormerLookup, CurrentLookup} {
+		must.Succeed(t, exec("GRANT USAGE ON SCHEMA "+l.schema+" TO app; GRANT EXECUTE ON FUNCTION "+l.function()+" TO app"))
+		_, err := app.Exec(t.Context(), l.ReadySQL())
+		checkErrorContains(t, err, "only PgBouncer")
 
-	must.Succeed(t, exec("SET SESSION AUTHORIZATION "+AuthUser))
-	must.Succeed(t, exec(ReadySQL))
-	checkErrorContains(t, exec("DO $$BEGIN PERFORM pgha_pooler.login('app'); END$$"), "only PgBouncer")
+		must.Succeed(t, exec("SET SESSION AUTHORIZATION "+AuthUser))
+		must.Succeed(t, exec(l.ReadySQL()))
+		checkErrorContains(t, exec("DO $$BEGIN PERFORM "+l.function()+"('app'); END$$"), "only PgBouncer")
+		must.Succeed(t, exec("RESET SESSION AUTHORIZATION"))
+	}
 }

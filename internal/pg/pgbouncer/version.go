@@ -11,6 +11,9 @@ func TracksIntervalStyle(version string) bool { return isAtLeast(version, 20) }
 // HasPeering reports whether PgBouncer forwards cancel requests to peers, with the key layout of 1.21.
 func HasPeering(version string) bool { return isAtLeast(version, 21) }
 
+// HasAuthDatabase reports whether PgBouncer looks up all passwords in one database. Its auth_dbname had faults before 1.21.
+func HasAuthDatabase(version string) bool { return isAtLeast(version, 21) }
+
 // TracksPreparedStatements reports whether a client's protocol-level prepared statements outlive a transaction. PgBouncer 1.21
 // tracks them too, but does not notice that the reset deallocates them.
 func TracksPreparedStatements(version string) bool { return isAtLeast(version, 22) }

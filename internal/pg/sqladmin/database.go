@@ -132,6 +132,10 @@ func createDatabase(ctx context.Context, conn *pgx.Conn, name, owner string) err
 	if err := execListed(ctx, conn, admitMonitorsSQL+"datname = $1", name); err != nil {
 		return fmt.Errorf("let the monitoring users into database %s: %w", name, err)
 	}
+	// PgBouncer 1.18 looks up the first client's password in the new database.
+	if err := execListed(ctx, conn, AdmitOwnRoleSQL+"datname = $2", "pgha_pooler", name); err != nil {
+		return fmt.Errorf("let the pooler into database %s: %w", name, err)
+	}
 	for _, sql := range []string{
 		"REVOKE ALL ON DATABASE " + quoteIdent(name) + " FROM PUBLIC",
 		"ALTER DATABASE " + quoteIdent(name) + " ALLOW_CONNECTIONS true",

@@ -125,7 +125,7 @@ func (r Recreation) load(ctx context.Context, o original) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.Copy.limitConnections(context.WithoutCancel(ctx), r.Name, o.limit)) }()
-	args := []string{"--exclude-schema=pgha_pooler"} // the daemon creates it at any moment
+	args := []string{"--exclude-schema=pgha_pooler"} // of pgha 0.4 and earlier
 	if o.hasJobs {
 		args = append(args, "--exclude-table-data=cron.job") // the limit does not stop jobs, so they come last
 	}

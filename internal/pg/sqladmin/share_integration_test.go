@@ -37,7 +37,7 @@ func TestKindsOfUsers(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"all tables": s.testAllTables, "released users": s.testReleasedUsers, "acts as": s.testActsAs,
 		"monitor and createdb": s.testMonitorAndCreateDB, "drop database": s.testDropDatabase,
-		"superuser's database": s.testSuperusersDatabase, "invalid database": s.testInvalidDatabase,
+		"superuser's database": s.testSuperusersDatabase, "invalid database": s.testInvalidDatabase, "own access": s.testOwnAccess,
 	} {
 		t.Run(name, test)
 	}

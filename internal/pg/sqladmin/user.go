@@ -232,7 +232,9 @@ func Users(ctx context.Context, dial Dial) (out []User, err error) {
 		rows, _ := conn.Query(ctx, `
 WITH `+actingLogins+`, let_in AS MATERIALIZED (SELECT role, array_agg(name ORDER BY name) AS names FROM (
   SELECT datdba AS role, datname::text AS name FROM pg_database WHERE NOT datistemplate
-  UNION SELECT x.grantee, d.datname::text FROM pg_database d, aclexplode(d.datacl) x WHERE NOT d.datistemplate AND x.privilege_type = 'CONNECT') a GROUP BY role)
+  UNION SELECT coalesce(m.member, x.grantee), d.datname::text FROM pg_database d, aclexplode(d.datacl) x
+    LEFT JOIN pg_auth_members m ON m.roleid = x.grantee AND m.roleid = to_regrole('`+AccessRole+`')
+    WHERE NOT d.datistemplate AND x.privilege_type = 'CONNECT') a GROUP BY role)
 SELECT r.rolname, r.rolsuper, coalesce('default_transaction_read_only=on' = ANY (s.setconfig), false), r.rolpassword IS NOT NULL,
   (SELECT count(*)::int FROM pg_stat_activity a WHERE a.usesysid = r.oid AND a.backend_type = 'client backend' AND a.pid <> pg_backend_pid()),
   coalesce(l.names, '{}'), false, r.rolname IN (`+ldapUsersSQL+`),
