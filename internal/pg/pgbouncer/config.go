@@ -34,18 +34,19 @@ const (
 	defaultMaxClients = 2000
 )
 
-// resetQuery does the work of DISCARD ALL, but keeps the cached plans of functions and foreign keys.
-// PgBouncer reuses a connection even if the reset fails, so the client's timeouts must not apply to it;
-// nor may its SELECT wait for a deferrable snapshot. PgBouncer 1.22 notices DEALLOCATE ALL and prepares statements again.
+// resetQuery does the work of DISCARD ALL, but keeps the cached plans of functions and foreign keys. PgBouncer sends at most 500 bytes.
+// From 1.22 on, it notices DEALLOCATE ALL and prepares statements again. DISCARD ALL alone is unsafe in 1.18 to 1.25:
 //
-// PgBouncer 1.18 cannot send a reset of more than about 500 bytes, and would close each connection after one transaction.
+//   - PgBouncer reuses a connection whose reset has failed. So an error ends the session, and the client's timeout does not apply.
+//   - PgBouncer mistakes a notification that arrives during the reset for its end, and would then give each client the result of the
+//     previous client's query. So UNLISTEN is not enough: the cast fails for any channel, which ends a session that listens.
 //
-// A session that listens is ended; UNLISTEN is not enough. PgBouncer mistakes a notification that arrives during the reset
-// for the end of the reset, and would then give each client the result of the previous client's query.
-const resetQuery = "SET statement_timeout = 0; SET lock_timeout = 0; SET TRANSACTION ISOLATION LEVEL READ COMMITTED; " +
-	"CLOSE ALL; SET SESSION AUTHORIZATION DEFAULT; SET ROLE NONE; SELECT pg_catalog.pg_advisory_unlock_all(), " +
-	"(SELECT pg_catalog.pg_terminate_backend(pg_catalog.pg_backend_pid()) FROM pg_catalog.pg_listening_channels() LIMIT 1); " +
-	"RESET ROLE; DEALLOCATE ALL; DISCARD TEMP; DISCARD SEQUENCES; RESET ALL"
+// Planning the SELECT is the largest cost, so it has neither FROM nor a subquery. It must not wait for a deferrable snapshot.
+const resetQuery = "SET exit_on_error = on; SET statement_timeout = 0; SET TRANSACTION ISOLATION LEVEL READ COMMITTED; " +
+	"CLOSE ALL; SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; " +
+	"SELECT pg_catalog.concat('LISTEN ends a pooled session: ', pg_catalog.pg_listening_channels())::int " +
+	"WHERE pg_catalog.pg_advisory_unlock_all() IS NOT NULL; " +
+	"DEALLOCATE ALL; DISCARD TEMP; DISCARD SEQUENCES; RESET ALL"
 
 // Config is the input of [Render].
 type Config struct {

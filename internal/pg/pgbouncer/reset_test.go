@@ -49,3 +49,19 @@ func TestResetOff(t *testing.T) {
 		t.Errorf("in the mode session, the next client inherits the lock_timeout %s", got)
 	}
 }
+
+func TestFailedResetEndsSession(t *testing.T) {
+	f := newFixture(t, Transaction)
+	f.conf.PoolSize = 1
+	f.reload(t, "server_idle_timeout = 0\n")
+	first, second := f.dialApp(t), f.dialApp(t)
+	execSQL(t, first, "SELECT")
+	if got := queryText(t, second, "SHOW exit_on_error"); got != "off" {
+		t.Errorf("the reset leaves exit_on_error %s", got)
+	}
+	execSQL(t, f.superuser(t), "REVOKE ALL ON FUNCTION pg_advisory_unlock_all FROM PUBLIC")
+	execSQL(t, first, "SET lock_timeout = '1h'")
+	if got := queryText(t, second, "SHOW lock_timeout"); got != "0" {
+		t.Errorf("the next client inherits the lock_timeout %s", got)
+	}
+}
