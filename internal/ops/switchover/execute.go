@@ -307,7 +307,7 @@ func (t *tracker) switchOver(ctx context.Context, target string, urgent bool) er
 	t.result = api.HandOverResult{From: o.Leader, Epoch: l.Record.Epoch}
 	m, _ := o.Member(to)
 	steps.Report("switching over from %s to %s (lag %s)", o.Leader, to, api.LagText(m.ReplayLag()))
-	for _, warning := range o.warnings(to, n.World().Settings.Pooler) {
+	for _, warning := range o.warnings(to, n.World().Settings) {
 		steps.Report("%s", warning)
 	}
 	warm.BeforeSwitchover(ctx, n, to)

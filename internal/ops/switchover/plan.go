@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbouncer"
 )
@@ -31,6 +32,7 @@ func planSwitchover(ctx context.Context, n *node.Node, req api.SwitchoverRequest
 		}
 		p := api.SwitchoverPlan("The primary at that time", cmp.Or(req.Target, "The best replica"))
 		p.Title = "Switch over at " + req.At.UTC().Format(time.RFC3339)
+		p.Clients = cmp.Or(describePooledClients(n.World().Settings), p.Clients)
 		return p, nil
 	}
 	o, to, err := chooseTarget(ctx, n, req.Target)
@@ -42,18 +44,32 @@ func planSwitchover(ctx context.Context, n *node.Node, req api.SwitchoverRequest
 	}
 	p := api.SwitchoverPlan(o.Leader, to)
 	p.Steps = slices.Concat(first, p.Steps, DescribeEndedWork(ctx, n, o.Leader, to))
-	p.Warning = strings.Join(o.warnings(to, n.World().Settings.Pooler), ". ")
+	p.Clients = cmp.Or(describePooledClients(n.World().Settings), p.Clients)
+	p.Warning = strings.Join(o.warnings(to, n.World().Settings), ". ")
 	return p, nil
+}
+
+// describePooledClients returns a switchover's effect on clients with transaction pooling, and otherwise "".
+func describePooledClients(s cluster.Settings) string {
+	if s.Pooler != string(pgbouncer.Transaction) {
+		return ""
+	}
+	kept := "Pooled sessions"
+	if len(s.Floating) > 0 {
+		kept = "Pooled sessions through a node's own address"
+	}
+	return "Open transactions have a few seconds to finish. " + kept + " stay connected and wait for about a second. " +
+		"Other sessions are closed, and their clients must reconnect."
 }
 
 // warnings lists the harm that a switchover to a replica may do to clients. A missing slot is no reason to refuse: an idle
 // consumer would then hold up every restart and security update.
-func (o Observation) warnings(to, pooler string) (warnings []string) {
+func (o Observation) warnings(to string, s cluster.Settings) (warnings []string) {
 	target, _ := o.Member(to)
 	for _, c := range target.MissingSlots {
 		warnings = append(warnings, c.Message)
 	}
-	if warning := o.reconnectWarning(pooler); warning != "" {
+	if warning := o.reconnectWarning(s); warning != "" {
 		warnings = append(warnings, warning)
 	}
 	return warnings
@@ -62,14 +78,18 @@ func (o Observation) warnings(to, pooler string) (warnings []string) {
 // manySessions is about the number of logins that two cores complete within a usual connect timeout.
 const manySessions = 300
 
-// reconnectWarning says whether so many clients will log in at once that some may time out.
-func (o Observation) reconnectWarning(pooler string) string {
+// reconnectWarning says whether so many clients will log in at once that some may time out, or clients must do so despite the pooler.
+func (o Observation) reconnectWarning(s cluster.Settings) string {
+	pooled := s.Pooler == string(pgbouncer.Transaction)
+	if pooled && len(s.Floating) > 0 {
+		return "Sessions through the floating address are disconnected, even with the pooler: pgha help floating-ip"
+	}
 	primary, _ := o.Member(o.Leader)
-	if primary.Usage.Connections < manySessions || pooler == string(pgbouncer.Transaction) {
+	if primary.Usage.Connections < manySessions || pooled {
 		return ""
 	}
 	return fmt.Sprintf("%d sessions must log in again. On a host with few cores, some clients will time out first. "+
-		"With the pooler they stay connected: pgha help pooler", primary.Usage.Connections)
+		"With the pooler they stay connected, except through a floating address: pgha help pooler", primary.Usage.Connections)
 }
 
 func planPromotion(ctx context.Context, n *node.Node, req api.FailoverRequest) (api.Plan, error) {
