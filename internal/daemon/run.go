@@ -40,7 +40,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 			Log: d.opts.Log, Owners: d.owners, Watcher: d.watcher, Programs: d.programs, Holds: &d.holds,
 			BeforePromote: d.backups.RearchiveBeforePromotion, BeforeStop: d.backups.UnblockShutdown,
 			WasReplica: d.image.Replica, DistrustReason: d.etcd.DistrustReason(),
-			EtcdVerified: d.etcd.IsVerified, ConfigureHeartbeat: d.heartbeatConfigFunc(),
+			EtcdVerified: d.etcd.IsVerified, ConfigureHeartbeat: d.heartbeatConfigFunc(), OnTrial: d.image.OnTrial,
 			CheckRewind: func(ctx context.Context) error { return integrity.CheckRewind(ctx, d.Node) },
 		})
 		if err != nil {

@@ -30,6 +30,7 @@ func TestFloating(t *testing.T) {
 	f.Scenario(t, "restart", f.testRestart)
 	f.Scenario(t, "power cut", f.testPowerCut)
 	f.Scenario(t, "lost carrier", f.testLostCarrier)
+	f.Scenario(t, "pooler", f.testPooler)
 	f.Scenario(t, "removal", func(t *testing.T) {
 		holder := f.awaitHolder(t)
 		f.MustRun(t, "n1", "config", "set", "--yes", "floating=")
@@ -142,6 +143,22 @@ func (f floatingSuite) testSwitchovers(t *testing.T, count int) {
 		f.RequireNoClientErrors(t, w)
 	}
 	f.finish(t, append(reconnecting, session, reference)...)
+}
+
+// testPooler checks a switchover against its plan: pooled sessions through the address end, and those through a node's own continue.
+func (f floatingSuite) testPooler(t *testing.T) {
+	old := f.awaitHolder(t)
+	f.MustRun(t, "n1", "config", "set", "--yes", "pooler=transaction")
+	if plan := f.MustRun(t, "n1", "switchover", "--dry-run"); !strings.Contains(plan, "floating address are disconnected") {
+		t.Errorf("the plan does not warn:\n%s", plan)
+	}
+	waiting := f.openWaiting(t, 1, clustertest.OtherDataNode(old))
+	kept, moved := f.startWriter(t, f.Addr(old), false), f.startWriter(t, f.addr, false)
+	f.MustRun(t, "n1", "switchover", "--yes")
+	waiting.awaitErrors(t)
+	f.RequireNoClientErrors(t, kept)
+	f.finish(t, kept, moved)
+	f.MustRun(t, "n1", "config", "set", "--yes", "pooler=off")
 }
 
 // requireAnnounced plants a wrong cache entry on the witness, which never uses the address. Only an announcement can correct it.

@@ -24,10 +24,15 @@ func TestBypass(t *testing.T) {
 	c.Scenario(t, "sessions survive", func(t *testing.T) { checkBypassedSessionsSurvive(t, c) })
 	c.Scenario(t, "firewalls", func(t *testing.T) { checkBypassFirewalls(t, c) })
 	c.Scenario(t, "members are not tracked", func(t *testing.T) { checkMembersUntracked(t, c) })
+	c.Scenario(t, "pooled", func(t *testing.T) { checkPooledBypassSurvives(t, c) })
 }
 
 // TestBypassOnFencedPrimary has its own cluster, so that the scenarios on the shared one never follow a partition.
-func TestBypassOnFencedPrimary(t *testing.T) { checkBypassedSessionsEnd(t, clustertest.New(t, bin)) }
+func TestBypassOnFencedPrimary(t *testing.T) {
+	c := clustertest.New(t, bin)
+	c.Scenario(t, "sessions end", func(t *testing.T) { checkBypassedSessionsEnd(t, c) })
+	c.Scenario(t, "pooled", func(t *testing.T) { checkPooledBypassExpires(t, c) })
+}
 
 // isBypassed reports whether PostgreSQL sees the session's own address. The session must work.
 func isBypassed(t *testing.T, conn *pgx.Conn) bool {

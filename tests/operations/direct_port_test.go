@@ -28,8 +28,11 @@ func TestDirectPortAndCancelRelay(t *testing.T) {
 
 	unpooled := r.Session(t, "n1", 5432)
 	r.setConfig(t, "set", "--json", "pooler=transaction", "direct_port=5434")
-	r.cancelThrough(t, unpooled, "n2:5432")
 	r.cancelThrough(t, r.Session(t, "n1", directPort), "n2:5434")
+	r.cancelThrough(t, unpooled, "n2:5432")
+	r.cancelThrough(t, unpooled, "n1:5432")
+	clustertest.Must(t, unpooled.Close(t.Context()))
+	awaitPooledBypass(t, r.Cluster, r.AwaitHealthy(t).Leader)
 	for _, host := range []string{"n1", "n2"} {
 		r.cancelThrough(t, r.Session(t, host, 5432), clustertest.OtherDataNode(host)+":5432")
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/pg/pgbouncer"
 	"pgha/tests/clustertest"
 	"pgha/tests/systemd/machine"
 	"pgha/tests/testbed"
@@ -75,6 +76,12 @@ func (cs *clusterSuite) testPooledSwitchover(t *testing.T) {
 	runLogged(ctx, t, primary, 0, "sh", "-ec", `for program in patroni python3 pgbouncer systemctl; do $program --version | sed -n 1p; done
 haproxy -v | sed -n 1p; pgbackrest version; pgha psql -XAtc 'SHOW server_version'`)
 	waitHealthy(t, cs.machines()...)
+	if version := strings.Fields(mustRun(ctx, t, primary, "/usr/sbin/pgbouncer", "--version"))[1]; pgbouncer.HasPeering(version) {
+		clustertest.Must(t, testbed.Until(ctx, "PgBouncer to accept the clients of the bypass", func() error {
+			_, err := primary.Run(ctx, "sh", "-c", "ss -Hltn --inet-sockopt src 127.0.0.2:5443 | grep transparent")
+			return err
+		}))
+	}
 	w := cs.startWriter(t, primary, replica)
 	runLogged(ctx, t, primary, 0, "pgha", "switchover", "--yes")
 	waitStatus(t, cs.witness, replica.Name()+" to be the primary", func(s api.Status) bool { return s.Leader == replica.Name() })

@@ -16,6 +16,7 @@ import (
 	"pgha/api"
 	"pgha/internal/gate/kernel"
 	"pgha/internal/node"
+	"pgha/internal/node/programs"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 )
@@ -38,13 +39,16 @@ type bypass struct {
 	layout       kernel.BypassLayout // zero if the table must be written
 	ports        []uint16            // on which the kernel translates new connections
 	sessionPorts []uint16            // on which it has ever done so
+	pooled       []uint16            // on which new connections to and from the pooler skip HAProxy
 	renewedUntil time.Time           // the end of the write lease at the last renewal
 	retryAt      time.Time
 }
 
-// bypassObservation is the input of decideBypass.
+// bypassObservation is the input of decideBypass and decidePooledBypass.
 type bypassObservation struct {
 	enabled, pooled   bool
+	poolerMayBypass   bool // see Keeper.poolerMayBypass
+	leased            bool // this node holds the write lease
 	serving           bool // this node holds the write lease, and its PostgreSQL answers as a primary
 	paused            bool // a planned stop, a restore or a major upgrade is under way
 	readWrite, direct uint16
@@ -95,22 +99,25 @@ func (k *Keeper) syncBypass(ctx context.Context) {
 	defer b.mu.Unlock()
 	now, leaseEnd := time.Now(), *k.adapter.ownerUntil.Load()
 	remaining := leaseEnd.Sub(now)
-	ports := decideBypass(bypassObservation{
+	o := bypassObservation{
 		enabled: w.Settings.Bypass && now.After(b.retryAt), pooled: w.Settings.Pooler != "",
+		poolerMayBypass: k.poolerMayBypass(w.Settings), leased: remaining > 0,
 		serving:   remaining > 0 && k.IsPrimary() && k.host.Watcher.Latest().Kind == postgres.Primary,
 		paused:    now.Before(b.pausedUntil) || w.Restoring != nil || w.Major != nil && !w.Major.Done,
 		readWrite: k.n.Config.Ports.ReadWrite, direct: k.host.Programs.DirectPort(),
-	})
+	}
+	ports, pooled := decideBypass(o), decidePooledBypass(o)
+	changed := !slices.Equal(ports, b.ports) || !slices.Equal(pooled, b.pooled)
 	var err error
 	switch {
-	case !b.installed && len(ports) == 0:
+	case !b.installed && len(ports)+len(pooled) == 0:
 		if !w.Settings.Bypass {
 			k.n.Problem(api.CodeBypass, nil)
 		}
 		return
-	case remaining > 0 && (!slices.Equal(ports, b.ports) || b.renewedUntil.Sub(now) < remaining/2):
-		err = k.renewBypass(ctx, w, ports, remaining)
-	case remaining <= 0 && len(b.ports) > 0:
+	case remaining > 0 && (changed || b.renewedUntil.Sub(now) < remaining/2):
+		err = k.renewBypass(ctx, w, ports, pooled, remaining)
+	case remaining <= 0 && changed:
 		_ = b.kernel.SuspendBypass(ctx) // the ports also expire
 	case remaining < -bypassRemovalDelay:
 		err = b.kernel.RemoveBypass(ctx)
@@ -118,16 +125,17 @@ func (k *Keeper) syncBypass(ctx context.Context) {
 	default:
 		return
 	}
-	b.ports, b.renewedUntil = ports, leaseEnd
+	b.ports, b.pooled, b.renewedUntil = ports, pooled, leaseEnd
 	if err != nil {
-		b.ports, b.layout, b.retryAt = nil, kernel.BypassLayout{}, now.Add(bypassCheckDelay)
+		b.ports, b.pooled = nil, nil
+		b.layout, b.retryAt = kernel.BypassLayout{}, now.Add(bypassCheckDelay)
 		err = fmt.Errorf("the kernel cannot translate client connections (%w), so they pass HAProxy: pgha config set bypass=off", err)
 	}
 	k.n.ProblemContext(ctx, api.CodeBypass, err)
 }
 
 // renewBypass translates new connections for the rest of the write lease. Sessions outlast a closed gate as long as HAProxy's do.
-func (k *Keeper) renewBypass(ctx context.Context, w node.World, ports []uint16, remaining time.Duration) error {
+func (k *Keeper) renewBypass(ctx context.Context, w node.World, ports, pooled []uint16, remaining time.Duration) error {
 	b, self := &k.bypass, k.n.Config.Address
 	layout := kernel.BypassLayout{Server: self, Addresses: []netip.Addr{self},
 		Clients: patroni.NetworksWithRulesOf(self, w.Settings.HBA, w.Settings.ClientNets)}
@@ -142,10 +150,15 @@ func (k *Keeper) renewBypass(ctx context.Context, w node.World, ports []uint16, 
 		layout.Members = append(layout.Members, m.Addr)
 		untracked = append(untracked, m.Ports.Postgres, m.Ports.Patroni, m.Ports.EtcdPeer, m.Ports.API)
 	}
+	if w.Settings.Pooler != "" || k.host.Programs.HasPooler() { // a disabled pooler still finishes its transactions
+		layout.Pooler = cmp.Or(k.host.Programs.PoolerLayout(), b.layout.Pooler)
+		b.sessionPorts = append(b.sessionPorts, programs.PoolerRoute.Port())
+	}
 	// An earlier daemon may have translated either port.
 	b.sessionPorts = distinct(append(b.sessionPorts, own.ReadWrite, cmp.Or(w.Settings.DirectPort, own.ReadWrite)))
 	lease := kernel.BypassLease{
 		New:       kernel.BypassPorts{Ports: ports, For: remaining},
+		Pooled:    kernel.BypassPorts{Ports: pooled, For: remaining},
 		Sessions:  kernel.BypassPorts{Ports: b.sessionPorts, For: remaining + deadPeerTimeout(w.Settings.Profile) - reapInterval},
 		Untracked: kernel.BypassPorts{Ports: distinct(untracked), For: remaining + bypassRemovalDelay},
 	}

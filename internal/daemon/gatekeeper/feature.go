@@ -35,6 +35,7 @@ func (k *Keeper) Feature(n *node.Node, syncFloating func() netip.Addr) ops.Featu
 			k.backlogJob(),
 			k.sizesJob(),
 			k.overloadJob(),
+			k.poolerJob(),
 			{Name: "check connection tracking", Every: bypassCheckDelay, WaitFirst: true, Run: k.checkConnectionTracking},
 		},
 	}

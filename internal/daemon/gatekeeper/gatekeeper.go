@@ -68,6 +68,8 @@ type Host struct {
 	DistrustReason string
 	// EtcdVerified reports whether that member's hash was compared with the others' since startup.
 	EtcdVerified func() bool
+	// OnTrial reports whether this version runs on trial during an upgrade.
+	OnTrial func() bool
 	// BeforePromote and BeforeStop are called just before the local PostgreSQL is promoted or stopped.
 	BeforePromote, BeforeStop func()
 	// CheckRewind returns the reason why Patroni must not rewind the local data now, or nil.

@@ -41,6 +41,7 @@ type BypassLayout struct {
 	Addresses []netip.Addr // to which clients connect; the first is Server
 	Clients   []netip.Prefix
 	Members   []netip.Addr // their connections are not translated
+	Pooler    PoolerLayout // zero without a pooler
 }
 
 // BypassPorts are ports with an expiry.
@@ -52,6 +53,7 @@ type BypassPorts struct {
 // BypassLease is the part of the bypass that expires in the kernel.
 type BypassLease struct {
 	New       BypassPorts // on which new connections are translated
+	Pooled    BypassPorts // on which new connections to and from the pooler skip HAProxy
 	Sessions  BypassPorts // whose translated sessions continue; all others are reset
 	Untracked BypassPorts // on which the members' traffic needs no entry in the connection tracking table
 }
@@ -69,7 +71,10 @@ func (k *Kernel) RenewBypass(ctx context.Context, layout *BypassLayout, lease By
 			l.nft.AddObj(&nftables.NamedObj{Table: bypassTable, Name: counterTranslated,
 				Type: nftables.ObjTypeCounter, Obj: &expr.Counter{}})
 		}
-		for name, ports := range map[string]BypassPorts{setNew: lease.New, setSessions: lease.Sessions, setUntracked: lease.Untracked} {
+		sets := map[string]BypassPorts{
+			setNew: lease.New, setPooled: lease.Pooled, setSessions: lease.Sessions, setUntracked: lease.Untracked,
+		}
+		for name, ports := range sets {
 			var elements []nftables.SetElement
 			for _, port := range ports.Ports {
 				elements = append(elements, portElement(port, max(ports.For.Truncate(time.Millisecond), MinRemaining))...)
@@ -95,6 +100,10 @@ func (k *Kernel) RenewBypass(ctx context.Context, layout *BypassLayout, lease By
 // SuspendBypass sends new connections to HAProxy. Translated sessions continue until their lease ends.
 func (k *Kernel) SuspendBypass(ctx context.Context) error {
 	return k.transaction(ctx, func(l *nftConn) error {
+		if err := l.nft.AddSet(bypassSet(setPooled), nil); err != nil { // the table of an older version lacks it
+			return err
+		}
+		l.nft.FlushSet(bypassSet(setPooled))
 		l.nft.FlushSet(bypassSet(setNew))
 		return l.nft.Flush()
 	})
@@ -170,6 +179,7 @@ func (b BypassLayout) addChains(nft *nftables.Conn, port uint16) error {
 	addBypassChain(nft, &nftables.Chain{Name: chainReset}, b.resetRules(port)...)
 	addBypassChain(nft, filterChain("resets", nftables.ChainHookOutput, chainPriority-2),
 		rule(slices.Concat(isTCP(), hasFlag(tcpRST)), goTo(chainReset)))
+	b.addPoolerChains(nft, port)
 	return b.addUntrackChains(nft)
 }
 

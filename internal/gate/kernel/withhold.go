@@ -43,7 +43,10 @@ func (k *Kernel) Withhold(ctx context.Context, clients []netip.AddrPort, minLeng
 			return l.nft.Flush()
 		}
 		l.nft.AddTable(withholdTable)
-		output := chain{name: chainOutput, hook: nftables.ChainHookOutput}
+		// Before the bypass translates a reply, it has the address and port by which PostgreSQL knows the client.
+		output := filterChain(chainOutput, nftables.ChainHookOutput, *nftables.ChainPriorityNATDest-1)
+		output.Table = withholdTable
+		l.nft.AddChain(output)
 		for field, elements := range families {
 			addressType := field.keyType()
 			set := &nftables.Set{
@@ -63,9 +66,8 @@ func (k *Kernel) Withhold(ctx context.Context, clients []netip.AddrPort, minLeng
 				&expr.Payload{DestRegister: afterAddress, Base: expr.PayloadBaseTransportHeader, Offset: offsetDest, Len: 2},
 				&expr.Lookup{SourceRegister: 1, SetName: set.Name},
 			}, endsMessage(minLength))
-			output.rules = append(output.rules, rule(match, &expr.Verdict{Kind: expr.VerdictDrop}))
+			l.nft.AddRule(&nftables.Rule{Table: withholdTable, Chain: output, Exprs: rule(match, &expr.Verdict{Kind: expr.VerdictDrop})})
 		}
-		l.addChains(withholdTable, []chain{output})
 		return l.nft.Flush()
 	})
 	if err != nil {

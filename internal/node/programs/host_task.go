@@ -43,6 +43,8 @@ const (
 	hostPacketSocket = "packet-socket"
 	// hostRawSocket passes the daemon a socket for resetting old connections to the floating address. Its argument is the node's address.
 	hostRawSocket = "raw-socket"
+	// hostPoolerSocket lets PgBouncer accept the clients of the bypass. Its argument is PgBouncer's process ID.
+	hostPoolerSocket = "pooler-socket"
 )
 
 const hostUnitTimeout = time.Minute
@@ -71,6 +73,8 @@ func RunHostTask(ctx context.Context, p config.Paths, task string, args []string
 			return err
 		}
 		return floatip.SendRawSocket(rawSocketPath(p), own.Is6())
+	case task == hostPoolerSocket && len(args) == 1:
+		return makePoolerTransparent(args[0])
 	case task == hostUFW && len(args) == 0:
 		return ufw.Host.AddRule(ctx)
 	case task == hostSecurityUpdates && len(args) == 0:

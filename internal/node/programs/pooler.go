@@ -21,6 +21,7 @@ import (
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
 	"pgha/internal/node/install"
+	"pgha/internal/pg/haproxy"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbouncer"
 	"pgha/supervisor"
@@ -187,6 +188,7 @@ func (m *Manager) writePoolerFiles(ctx context.Context, w node.World, user *supe
 		Audit: w.Settings.Audit, NoReset: w.Settings.NoPoolReset, Lookup: m.pooler.lookup,
 		Peers: m.poolerPeers(w), RelayDir: m.cancelDir(), ServerSSLMode: mode, StartedWithoutTracking: m.pooler.lacksTracking,
 	}
+	c.KeepIdleSeconds = int(haproxy.KeepIdle(w.Settings.Profile).Seconds())
 	server, err := os.ReadFile(m.n.PKI.BundlePath(pki.RoleServer))
 	if err == nil { // otherwise the copy is emptied
 		c.ClientBundle = file("server.pem")

@@ -9,7 +9,7 @@ import (
 // PrimaryRoute returns the listener of this node's HAProxy that leads to the primary without the pooler, which accepts no certificates.
 func PrimaryRoute(self cluster.Member, s cluster.Settings) netip.AddrPort {
 	if s.Pooler != "" {
-		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), poolerPort)
+		return PoolerRoute
 	}
 	return netip.AddrPortFrom(self.Addr, self.Ports.ReadWrite)
 }

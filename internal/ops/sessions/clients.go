@@ -3,6 +3,7 @@ package sessions
 import (
 	"cmp"
 	"context"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -12,23 +13,35 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
 	"pgha/internal/pg/activity"
+	"pgha/internal/pg/haproxy"
 )
 
-// clientsTask returns the addresses of the clients that use a node's HAProxy, by the address and port that PostgreSQL sees.
+// clientsTask returns the addresses of the clients that use a node's HAProxy or pooler, by the address and port that PostgreSQL sees.
 var clientsTask = node.Task[node.None, map[string]string]{Name: "client-addresses", Timeout: 1500 * time.Millisecond}
 
-// listClients implements clientsTask. An idle connection of the pooler has no client.
-func listClients(ctx context.Context, local *programs.Manager) (map[string]string, error) {
+// listClients implements clientsTask.
+func listClients(ctx context.Context, self netip.Addr, local *programs.Manager) (map[string]string, error) {
 	links, _ := local.PoolerConsole().Links(ctx) // the pooler may be off
 	routes, err := local.HAProxyMaster().Routes(ctx)
 	clients := map[string]string{}
+	for port, peer := range links { // with the bypass, PostgreSQL sees the pooler's own port
+		clients[self.String()+":"+port] = pooledClient(peer, routes)
+	}
 	for source, route := range routes {
 		clients[source] = route.Address
 		if route.FromPooler {
-			clients[source] = cmp.Or(routes[links[route.Port]].Address, "pooler")
+			clients[source] = pooledClient(links[route.Port], routes)
 		}
 	}
 	return clients, err
+}
+
+// pooledClient returns the client behind a peer of the pooler, which is HAProxy or the client itself. An idle connection has no peer.
+func pooledClient(peer string, routes map[string]haproxy.Route) string {
+	if client, err := netip.ParseAddrPort(peer); err == nil && !client.Addr().IsLoopback() {
+		return client.Addr().String()
+	}
+	return cmp.Or(routes[peer].Address, "pooler")
 }
 
 // resolveClients replaces the addresses of data nodes with those of the clients behind them. A node that does not answer keeps its own.

@@ -33,7 +33,9 @@ func Feature(n *node.Node, local *programs.Manager, borrow Borrow) ops.Feature {
 		},
 		Tasks: func() {
 			registerTasks(n, borrow)
-			clientsTask.Register(n, func(ctx context.Context, _ node.None) (map[string]string, error) { return listClients(ctx, local) })
+			clientsTask.Register(n, func(ctx context.Context, _ node.None) (map[string]string, error) {
+				return listClients(ctx, n.Config.Address, local)
+			})
 		},
 	}
 }

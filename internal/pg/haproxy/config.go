@@ -130,7 +130,7 @@ type timers struct {
 	FastInter        string
 	Fall             int
 	// A peer that is silent for KeepIdle is probed three times, 2s apart.
-	KeepIdle string
+	KeepIdle time.Duration
 }
 
 // plannedStopTimeout exceeds any planned cluster-wide stop of PostgreSQL.
@@ -152,11 +152,12 @@ func (c Config) profileTimers() timers {
 	scaled := func(d time.Duration) time.Duration { return d * time.Duration(max(2, len(c.Servers))) / 2 }
 	switch c.Profile {
 	case ProfileSteady:
-		return timers{"1s", "4s", 250 * time.Millisecond, 60, scaled(2 * time.Second), scaled(4 * time.Second), "1s", 3, "10s"}
+		return timers{"1s", "4s", 250 * time.Millisecond, 60, scaled(2 * time.Second), scaled(4 * time.Second), "1s", 3, 10 * time.Second}
 	case ProfileWide:
-		return timers{"2s", "8s", time.Second, 30, scaled(3 * time.Second), scaled(6 * time.Second), "1s", 3, "20s"}
+		return timers{"2s", "8s", time.Second, 30, scaled(3 * time.Second), scaled(6 * time.Second), "1s", 3, 20 * time.Second}
 	default:
-		return timers{"500ms", "2s", 100 * time.Millisecond, 100, scaled(2 * time.Second), scaled(2 * time.Second), "500ms", 2, "5s"}
+		return timers{"500ms", "2s", 100 * time.Millisecond, 100, scaled(2 * time.Second), scaled(2 * time.Second), "500ms", 2,
+			5 * time.Second}
 	}
 }
 
@@ -165,6 +166,9 @@ func (c Config) profileTimers() timers {
 func (t timers) graceSeconds() int {
 	return int((t.Attempt * time.Duration(t.Attempts)).Seconds()) + 5
 }
+
+// KeepIdle returns how long a peer may be silent before it gets TCP keepalives.
+func KeepIdle(profile string) time.Duration { return Config{Profile: profile}.profileTimers().KeepIdle }
 
 // AttemptTimeout returns how long a new session waits for the primary to respond before it is retried on the then current primary.
 func (c Config) AttemptTimeout() time.Duration { return c.timers().Attempt }

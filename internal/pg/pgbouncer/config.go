@@ -67,6 +67,8 @@ type Config struct {
 	// NoReset omits the reset after each transaction. With [Session], a connection is still reset when its client leaves.
 	NoReset bool
 	Lookup  Lookup // default CurrentLookup
+	// KeepIdleSeconds is how long a peer may be silent before it gets TCP keepalives; 0 is the system's default.
+	KeepIdleSeconds int
 
 	// Bundle is a PEM file with key, certificate and CA, used towards both clients and PostgreSQL.
 	Bundle string

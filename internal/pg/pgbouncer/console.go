@@ -3,6 +3,7 @@ package pgbouncer
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -235,13 +236,13 @@ func (c Console) Undrain(ctx context.Context) error {
 	return err
 }
 
-// IdleByPort maps the source port of each TCP client to whether the client neither has nor awaits a server connection.
-func (c Console) IdleByPort(ctx context.Context) (map[uint16]bool, error) {
+// IdleClients maps the address of each TCP client to whether the client neither has nor awaits a server connection.
+func (c Console) IdleClients(ctx context.Context) (map[netip.AddrPort]bool, error) {
 	rows, err := c.query(ctx, "SHOW CLIENTS")
-	idle := map[uint16]bool{}
+	idle := map[netip.AddrPort]bool{}
 	for _, row := range rows {
-		if port, err := strconv.ParseUint(row["port"], 10, 16); err == nil && row["addr"] != "unix" {
-			idle[uint16(port)] = row["link"] == "" && (row["state"] == "active" || row["state"] == "idle")
+		if client, err := netip.ParseAddrPort(row["addr"] + ":" + row["port"]); err == nil {
+			idle[client] = row["link"] == "" && (row["state"] == "active" || row["state"] == "idle")
 		}
 	}
 	return idle, err
