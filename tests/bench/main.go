@@ -191,7 +191,7 @@ func run(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return errors.Join(err, context.Cause(ctx))
 	}
-	return errors.Join(err, p.publish(o, err == nil), p.checkHeadlines(os.Getenv("PROFILE")), p.checkQuietGoals())
+	return errors.Join(err, p.publish(o, err == nil), p.checkHeadlines(os.Getenv("PROFILE")), p.checkQuietGoals(), p.checkPathGoals())
 }
 
 // systemNames are in the order in which they take turns.

@@ -4,229 +4,206 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"regexp"
+	"os/exec"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
-	"pgha/internal/base/host"
 	"pgha/tests/testbed"
 )
 
 // pathRow selects the cost of a query's path in ROWS.
 const pathRow = "path"
 
+// routeSettleTime lets the bypass follow a changed setting, because a session keeps the route on which it began.
+const routeSettleTime = 5 * time.Second
+
+// Values of Cost.Metric.
 const (
-	// costRatio is a rate on one route divided by the rate on its reference, and costReference is that second rate.
-	costRatio, costReference = "path_ratio", "path_reference"
-	pathTime                 = 2 * time.Second
-	loadScale                = 10
-	// targetPairFactor multiplies the pairs of the ratios that have a target, because single pairs scatter by 10 %.
-	targetPairFactor = 5
-	// The ports of a PgBouncer with its default settings, and of one with pgha's reset query.
-	plainPoolerPort, resettingPoolerPort = 6432, 6433
+	costRatio        = "path_ratio"     // pgha's rate ÷ the reference's
+	costNoise        = "path_noise"     // the rate of a second client of the reference ÷ that of the first
+	costReference    = "path_reference" // transactions per second
+	costPathCPU      = "path_cpu_us"    // per transaction
+	costReferenceCPU = "path_reference_cpu_us"
 )
 
-// pathLoad is a load whose rate is compared between routes. Without pgbench's arguments it is a COPY.
+// pathLoad is a run of pgbench.
 type pathLoad struct {
-	name, unit string
-	pgbench    []string
-	targeted   bool // has a target, and is also measured through the poolers
+	name    string
+	goal    float64 // the lowest acceptable ratio, or 0
+	pgbench string  // arguments
+	script  string  // for --file=-
 }
 
-var pathLoads = []pathLoad{
-	{"reads, 8 clients", "/s", []string{"--select-only", "--client=8", "--jobs=2"}, true},
-	{"reads, 1 client", "/s", []string{"--select-only"}, true},
-	{"writes, 8 clients", "/s", []string{"--skip-some-updates", "--client=8", "--jobs=2"}, true},
-	{"new connections, 8 clients", "/s", []string{"--select-only", "--connect", "--client=8", "--jobs=2"}, false},
-	{"COPY of 300 MB", " MB/s", nil, false},
-}
+const directGoal = 0.95
 
-// pathRoute is a port of the primary's host, and the port with which it is compared.
-type pathRoute struct {
-	system, name    string
-	port, reference int
-	pooled          bool
-}
-
-var pathRoutes = []pathRoute{
-	{"pgha", "pgha ÷ direct", readWritePort, postgresPort, false},
-	{"stock", "packages' HAProxy ÷ direct", readWritePort, postgresPort, false},
-	{"pgha", "pgha's pooler ÷ plain PgBouncer", readWritePort, plainPoolerPort, true},
-	{"pgha", "with pgha's reset query ÷ plain PgBouncer", resettingPoolerPort, plainPoolerPort, true},
-}
-
-// pairs returns how often a load is measured on the route.
-func (r pathRoute) pairs(l pathLoad, runs int) int {
-	switch {
-	case r.pooled && !l.targeted:
-		return 0
-	case r == pathRoutes[0] && l.targeted:
-		return runs * targetPairFactor
+// comparisons doubles the runs for a goal that is close to the noise.
+func (l pathLoad) comparisons(runs int) int {
+	if l.goal == directGoal {
+		return 2 * runs
 	}
 	return runs
 }
 
-func (r pathRoute) subject(l pathLoad) string { return l.name + ": " + r.name }
+// pathRoute is a way from port 5432 of the primary's host to PostgreSQL.
+type pathRoute struct {
+	name          string
+	settings      []string // of pgha
+	referencePort int
+	minPgBouncer  string // version
+	loads         []pathLoad
+}
 
-// pendingPathTasks returns one task for each route that lacks pairs. A task measures all its pairs on one cluster.
-func (p *progress) pendingPathTasks(o options) (tasks []task) {
-	for _, route := range pathRoutes {
-		if !o.path || !slices.Contains(o.systems, route.system) || len(p.cost(route.system, costRatio, route.subject(pathLoads[0]))) > 0 {
+const (
+	eightReaders = "--select-only --client=8 --jobs=2"
+	eightWriters = "--skip-some-updates --client=8 --jobs=2"
+	prepared     = " --protocol=prepared"
+	unprepared   = " --protocol=extended"
+)
+
+// pathRoutes share one cluster, in this order.
+var pathRoutes = []pathRoute{
+	{name: "default", referencePort: postgresPort, loads: []pathLoad{
+		{name: "reads, 8 clients", goal: directGoal, pgbench: eightReaders + prepared},
+		{name: "reads, 1 client", goal: directGoal, pgbench: "--select-only" + prepared},
+		{name: "writes, 8 clients", goal: directGoal, pgbench: eightWriters + prepared},
+		{name: "new connections, 1 client", pgbench: "--select-only --connect" + unprepared},
+		{name: "results of 1 MB, 1 client", pgbench: "--file=-" + prepared, script: "SELECT repeat('x', 999) FROM generate_series(1, 1000)"},
+	}},
+	{name: "through HAProxy", settings: []string{"bypass=off"}, referencePort: postgresPort, loads: []pathLoad{
+		{name: "reads, 8 clients", pgbench: eightReaders + prepared},
+		{name: "writes, 8 clients", pgbench: eightWriters + prepared},
+	}},
+	{name: "pooler", settings: []string{"bypass=on", "pooler=transaction"}, referencePort: plainPoolerPort, loads: []pathLoad{
+		{name: "reads, 8 clients", goal: 0.6, pgbench: eightReaders + unprepared},
+		{name: "the same with its own `application_name`", goal: 0.45, pgbench: eightReaders + unprepared + " application_name=own"},
+		{name: "writes, 8 clients", pgbench: eightWriters + unprepared},
+	}},
+	{name: "pooler, `pool_reset=off`", settings: []string{"bypass=on", "pooler=transaction", "pool_reset=off"},
+		referencePort: plainPoolerPort, minPgBouncer: "1.24", // the first to keep prepared statements by default
+		loads: []pathLoad{{name: "prepared reads, 8 clients", goal: 0.85, pgbench: eightReaders + prepared}}},
+}
+
+func (r pathRoute) subject(l pathLoad) string { return r.name + ": " + l.name }
+
+// pendingPathTasks returns one task for all routes that have no results yet.
+func (p *progress) pendingPathTasks(o options) []task {
+	routes := slices.DeleteFunc(slices.Clone(pathRoutes), func(r pathRoute) bool {
+		return len(p.cost("pgha", costRatio, r.subject(r.loads[0]))) > 0
+	})
+	if !o.path || !slices.Contains(o.systems, "pgha") || len(routes) == 0 {
+		return nil
+	}
+	return []task{{"pgha", pathRow, func(ctx context.Context, h *harness) (string, error) {
+		if err := h.close(); err != nil { // other rows have changed their clusters
+			return "", err
+		}
+		err := p.measurePaths(ctx, h, o, routes)
+		return "done", errors.Join(err, h.close())
+	}}}
+}
+
+func (p *progress) measurePaths(ctx context.Context, h *harness, o options, routes []pathRoute) error {
+	c, err := h.cluster(ctx, "pgha")
+	if err != nil {
+		return err
+	}
+	primary, err := c.preparePath(ctx)
+	if err != nil {
+		return err
+	}
+	for _, route := range routes {
+		if route.minPgBouncer != "" && !hasPgBouncer(ctx, route.minPgBouncer) {
+			logf("not measured: %s needs PgBouncer %s: use SYSTEM=trixie", route.name, route.minPgBouncer)
 			continue
 		}
-		tasks = append(tasks, task{route.system, route.name, func(ctx context.Context, h *harness) (string, error) {
-			costs, err := h.measurePath(ctx, route, o.runs)
-			if err = errors.Join(err, h.drop(route.system)); err != nil {
-				return "", err
-			}
-			return fmt.Sprintf("%d pairs", len(costs)/2), p.addCosts(o.label(route.system, costs))
-		}})
+		costs, err := c.measureRoute(ctx, primary, route, o.runs)
+		if err != nil {
+			return fmt.Errorf("%s: %w", route.name, err)
+		}
+		if err := p.addCosts(o.label("pgha", costs)); err != nil {
+			return err
+		}
+		logf("measured: %s", route.name)
 	}
-	return tasks
+	return nil
 }
 
-func (h *harness) measurePath(ctx context.Context, route pathRoute, runs int) (costs []Cost, err error) {
-	ctx, cancel := context.WithCancel(ctx)
+func hasPgBouncer(ctx context.Context, minVersion string) bool {
+	version, err := exec.CommandContext(ctx, "dpkg-query", "--show", "--showformat=${Version}", "pgbouncer").Output()
+	return err == nil && exec.CommandContext(ctx, "dpkg", "--compare-versions", string(version), "ge", minVersion).Run() == nil
+}
+
+// preparePath adds the reference to the cluster's network, and gives both the same data.
+func (c *cluster) preparePath(ctx context.Context) (primary string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*waitTimeout)
 	defer cancel()
-	c, err := h.cluster(ctx, route.system)
-	if err != nil {
-		return nil, err
-	}
-	primary, err := c.preparePath(ctx, route)
-	if err != nil {
-		return nil, err
-	}
-	for _, load := range pathLoads {
-		for pair := range route.pairs(load, runs) {
-			ports, rates := []int{route.port, route.reference}, map[int]float64{}
-			if pair%2 == 1 {
-				slices.Reverse(ports)
-			}
-			for _, port := range ports {
-				rates[port], err = c.measureRate(ctx, primary, port, load, route.pooled)
-				if err != nil {
-					return nil, err
-				}
-			}
-			costs = append(costs, Cost{Metric: costRatio, Subject: route.subject(load), Value: rates[route.port] / rates[route.reference]},
-				Cost{Metric: costReference, Subject: route.subject(load), Value: rates[route.reference]})
-		}
-	}
-	return costs, nil
-}
-
-// preparePath fills the database and lets the clients reach the reference.
-func (c *cluster) preparePath(ctx context.Context, route pathRoute) (primary string, err error) {
 	primary, err = c.awaitHealthy(ctx)
-	if err == nil {
-		err = c.pgbench(ctx, primary, postgresPort, "--initialize", "--quiet", "--scale", strconv.Itoa(loadScale))
-	}
-	if err == nil {
-		_, err = c.psql(ctx, primary, "CHECKPOINT")
-	}
-	s, isPgha := c.system.(*pghaSystem)
-	switch {
-	case err != nil || !isPgha:
-		return primary, err
-	case !route.pooled:
-		_, err = s.Pgha(ctx, primary, "firewall", "allow", "--yes", fmt.Sprintf("tcp/%d from %s", postgresPort, s.Lab.Subnet()))
-		return primary, err
-	}
-	if err := s.setConfig(ctx, primary, "pooler=transaction"); err != nil {
-		return "", err
-	}
-	reset, err := s.Host(primary).Run(ctx, "grep", "^server_reset_query", "/var/lib/pgha/pooler/pgbouncer.ini")
 	if err != nil {
 		return "", err
 	}
-	return primary, errors.Join(c.startPooler(ctx, primary, plainPoolerPort, ""), c.startPooler(ctx, primary, resettingPoolerPort, reset))
-}
-
-// startPooler runs a PgBouncer in front of the host's PostgreSQL until ctx ends. Like pgha's, it uses TLS on both sides.
-func (c *cluster) startPooler(ctx context.Context, name string, port int, settings string) error {
-	h := c.hosts().Host(name)
-	bundle, err := c.psql(ctx, name, "SHOW ssl_cert_file")
+	buffers, err := c.psql(ctx, primary, "SHOW shared_buffers")
 	if err != nil {
-		return err
+		return "", err
 	}
-	path := fmt.Sprintf("/run/pooler-%d", port)
-	text := fmt.Sprintf("[databases]\n* = host=%s port=%d\n[pgbouncer]\nlisten_addr = *\nlisten_port = %d\nunix_socket_dir =\n"+
-		"pool_mode = transaction\nauth_type = scram-sha-256\nauth_file = %s.users\nserver_tls_sslmode = require\n"+
-		"client_tls_sslmode = require\nclient_tls_cert_file = %[5]s\nclient_tls_key_file = %[5]s\n%s\n",
-		h.Addr(), postgresPort, port, path, bundle, settings)
-	users := fmt.Sprintf("%q %q\n", testbed.AppUser, testbed.AppPassword)
-	err = errors.Join(os.WriteFile(h.Path(path+".ini"), []byte(text), 0o644), os.WriteFile(h.Path(path+".users"), []byte(users), 0o644))
-	if err != nil {
-		return err
+	if err := addPlainPair(ctx, c.hosts(), buffers); err != nil {
+		return "", err
 	}
-	cmd := h.CommandAs(ctx, "postgres", "/usr/sbin/pgbouncer", path+".ini")
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	go func() { _ = cmd.Wait() }() // it ends with ctx
-	return testbed.Until(ctx, "a plain PgBouncer", func() error {
-		_, err := c.runClient(ctx, name, port, "psql", "-Xc", "SELECT 1")
-		return err
-	})
-}
-
-// runClient runs one of PostgreSQL's programs where the applications are, which is not a node.
-func (c *cluster) runClient(ctx context.Context, name string, port int, program string, args ...string) (string, error) {
-	servers, err := host.PostgresBinDirs()
-	if err != nil || len(servers) == 0 {
-		return "", errors.Join(errNoPostgres, err)
-	}
-	env := []string{"OPENSSL_CONF=" + os.DevNull, "PGSSLMODE=require", "PGHOST=" + c.hosts().Host(name).Addr().String(),
-		"PGPORT=" + strconv.Itoa(port), "PGUSER=" + testbed.AppUser, "PGPASSWORD=" + testbed.AppPassword,
-		"PGDATABASE=" + testbed.AppDatabase, filepath.Join(servers[0].BinDir, program)}
-	out, err := c.hosts().Command(ctx, "env", append(env, args...)...).CombinedOutput()
-	if err != nil {
-		return "", fmt.Errorf("%s: %w: %s", program, err, out)
-	}
-	return string(out), nil
-}
-
-var ratePattern = regexp.MustCompile(`(?m)^tps = ([0-9.]+)`)
-
-func (c *cluster) measureRate(ctx context.Context, name string, port int, load pathLoad, pooled bool) (float64, error) {
-	if load.pgbench == nil {
-		const megabytes = 300
-		start := time.Now()
-		_, err := c.runClient(ctx, name, port, "psql", "-Xo", os.DevNull, "-c",
-			fmt.Sprintf("COPY (SELECT repeat('x', 999) FROM generate_series(1, %d)) TO STDOUT", megabytes*1000))
-		return megabytes / time.Since(start).Seconds(), err
-	}
-	protocol := "--protocol=prepared"
-	if pooled || slices.Contains(load.pgbench, "--connect") {
-		protocol = "--protocol=extended"
-	}
-	out, err := c.runClient(ctx, name, port, "pgbench",
-		append([]string{"--no-vacuum", "--time=" + formatInt(pathTime.Seconds()), protocol}, load.pgbench...)...)
-	rate := ratePattern.FindStringSubmatch(out)
-	if rate == nil {
-		return 0, errors.Join(err, fmt.Errorf("pgbench printed no rate: %s", out))
-	}
-	return strconv.ParseFloat(rate[1], 64)
-}
-
-// pathSection renders the measurements of ROWS=path.
-func (r results) pathSection() string {
-	var b strings.Builder
-	for _, route := range pathRoutes {
-		title := route.name
-		for _, load := range pathLoads {
-			ratios := r.cost(route.system, costRatio, route.subject(load))
-			if len(ratios) == 0 {
-				continue
-			}
-			fmt.Fprintf(&b, "| %s | %s | %d | %s | %s%s |\n", title, load.name, len(ratios), ratios.summary("", formatShort),
-				formatInt(r.cost(route.system, costReference, route.subject(load)).median()), load.unit)
-			title = ""
+	for _, name := range []string{primary, plainPrimary} {
+		if err := c.pgbench(ctx, name, postgresPort, "--initialize", "--quiet", "--scale=10"); err != nil {
+			return "", err
 		}
 	}
-	return table("| route | load | pairs | ratio | rate of the reference |\n|---|---|--:|--:|--:|", b.String())
+	statements := []string{"ALTER ROLE " + testbed.AppUser + " SET application_name = pgbench", "CHECKPOINT",
+		// Both begin with all data in shared_buffers.
+		"SET enable_seqscan = off", "SET enable_bitmapscan = off", "SELECT sum(abalance) FROM pgbench_accounts WHERE aid > 0"}
+	if _, err := c.psql(ctx, primary, statements...); err != nil {
+		return "", err
+	}
+	_, err = runPsql(ctx, c.hosts().Host(plainPrimary), plainDir, statements)
+	return primary, err
+}
+
+func (c *cluster) measureRoute(ctx context.Context, primary string, route pathRoute, runs int) (costs []Cost, err error) {
+	if len(route.settings) > 0 {
+		if err := c.system.(*pghaSystem).setConfig(ctx, primary, route.settings...); err != nil {
+			return nil, err
+		}
+		if err := sleep(ctx, routeSettleTime); err != nil {
+			return nil, err
+		}
+	}
+	reference := endpoint{plainPrimary, route.referencePort}
+	for _, load := range route.loads {
+		if err := c.awaitSamePrimary(ctx, primary); err != nil {
+			return nil, err
+		}
+		for range load.comparisons(runs) {
+			totals, err := c.alternate(ctx, load, endpoint{primary, readWritePort}, reference, reference)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", load.name, err)
+			}
+			costs = append(costs, pathCosts(route.subject(load), totals[0], totals[1], totals[2])...)
+		}
+	}
+	return costs, c.awaitSamePrimary(ctx, primary)
+}
+
+func (c *cluster) awaitSamePrimary(ctx context.Context, primary string) error {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
+	defer cancel()
+	current, err := c.awaitHealthy(ctx)
+	if err == nil && current != primary {
+		return fmt.Errorf("the primary has moved from %s to %s", primary, current)
+	}
+	return err
+}
+
+func pathCosts(subject string, pgha, reference, control sliceTotals) []Cost {
+	return []Cost{
+		{Metric: costRatio, Subject: subject, Value: pgha.rate() / reference.rate()},
+		{Metric: costNoise, Subject: subject, Value: control.rate() / reference.rate()},
+		{Metric: costReference, Subject: subject, Value: reference.rate()},
+		{Metric: costPathCPU, Subject: subject, Value: pgha.cpuMicros()},
+		{Metric: costReferenceCPU, Subject: subject, Value: reference.cpuMicros()},
+	}
 }

@@ -1,0 +1,54 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+)
+
+func (l pathLoad) missesGoal(ratios sample) bool { return len(ratios) > 0 && ratios.median() < l.goal }
+
+// checkPathGoals returns an error that lists the missed goals of ROWS=path.
+func (r results) checkPathGoals() error {
+	var missed []error
+	for _, route := range pathRoutes {
+		for _, load := range route.loads {
+			if ratios := r.cost("pgha", costRatio, route.subject(load)); load.missesGoal(ratios) {
+				missed = append(missed, fmt.Errorf("the path of a query has missed its goal: %s is %.3f, below %.2f",
+					route.subject(load), ratios.median(), load.goal))
+			}
+		}
+	}
+	return errors.Join(missed...)
+}
+
+// pathSection renders the measurements of ROWS=path.
+func (r results) pathSection() string {
+	var b strings.Builder
+	for _, route := range pathRoutes {
+		title := route.name
+		for _, load := range route.loads {
+			figure := func(metric string) sample { return r.cost("pgha", metric, route.subject(load)) }
+			ratios := figure(costRatio)
+			if len(ratios) == 0 {
+				continue
+			}
+			fmt.Fprintf(&b, "| %s | %s | %d | %s | %s | %s | %.0f/s | %.0f / %.0f µs |\n", title, load.name, len(ratios),
+				ratios.summary("", formatShort), load.goalCell(ratios), figure(costNoise).summary("", formatShort),
+				figure(costReference).median(), figure(costPathCPU).median(), figure(costReferenceCPU).median())
+			title = ""
+		}
+	}
+	return table("| route | load | runs | pgha ÷ plain | goal | plain ÷ plain | plain | CPU per transaction, pgha / plain |\n"+
+		"|---|---|--:|--:|---|--:|--:|--:|", b.String())
+}
+
+func (l pathLoad) goalCell(ratios sample) string {
+	switch {
+	case l.goal == 0:
+		return "–"
+	case l.missesGoal(ratios):
+		return formatShort(l.goal) + ": **missed**"
+	}
+	return formatShort(l.goal)
+}
