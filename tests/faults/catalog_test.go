@@ -227,16 +227,18 @@ func (r *trial) suspend(host string, match func(lab.Proc) bool) func() {
 
 // holdInCrashRecovery crashes PostgreSQL and suspends its recovery until the returned function is called.
 func (r *trial) holdInCrashRecovery(host string) func() {
+	// The title of a session that logs in also ends with "startup".
+	isStartupProcess := hasTitle(": startup")
 	for stopped := 0; stopped == 0; { // replay may finish before it can be suspended
 		r.signal(host, hasTitle("walwriter"), syscall.SIGKILL)
 		for deadline := time.Now().Add(5 * time.Second); stopped == 0 && time.Now().Before(deadline); {
 			var err error
-			stopped, err = r.Host(host).SignalAll(hasTitle("startup"), syscall.SIGSTOP)
+			stopped, err = r.Host(host).SignalAll(isStartupProcess, syscall.SIGSTOP)
 			r.must(err)
 		}
 	}
 	return func() {
-		_, err := r.Host(host).SignalAll(hasTitle("startup"), syscall.SIGCONT)
+		_, err := r.Host(host).SignalAll(isStartupProcess, syscall.SIGCONT)
 		r.must(err)
 	}
 }
