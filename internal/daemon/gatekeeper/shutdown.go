@@ -115,7 +115,8 @@ func (r *reactor) endStalledShutdown(ctx context.Context, server postmaster) err
 		done := r.g.host.Holds.BeginRestart() // keeps the write lease on this node
 		defer done()
 		err = r.killPatroniAndPostgres(killCtx)
-		poll.Holds(ctx, postgres.ShutdownSampleInterval, postgresRestartTimeout, func() bool { return r.watcher.Latest().Kind == postgres.Primary })
+		isPrimary := func() bool { return r.watcher.Latest().Kind == postgres.Primary }
+		poll.Holds(ctx, postgres.ShutdownSampleInterval, postgresRestartTimeout, isPrimary)
 	}
 	return err
 }

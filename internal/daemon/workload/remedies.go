@@ -28,7 +28,8 @@ func terminateRemedy(node string, pid int) string {
 }
 
 func rollbackRemedy(database, name string) string {
-	return "unless its transaction manager will commit it, roll it back: " + sqladmin.PsqlCommand(database, "ROLLBACK PREPARED "+quoteLiteral(name))
+	return "unless its transaction manager will commit it, roll it back: " +
+		sqladmin.PsqlCommand(database, "ROLLBACK PREPARED "+quoteLiteral(name))
 }
 
 // freezeCommand does not truncate tables, because that needs a transaction ID.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/internal/pg/sqladmin"
 	"pgha/tests/must"
 	"pgha/tests/pgserver"
 	"pgha/tests/wait"
@@ -145,10 +144,11 @@ func testNames(t *testing.T, s *pgserver.Server) {
 	s.SQL(t, "postgres", `CREATE DATABASE "it's=latin" ENCODING LATIN1 TEMPLATE template0`)
 	run := func(sql string) {
 		t.Helper()
-		script := strings.Replace(sqladmin.PsqlCommand(database, sql), "pgha psql", s.BinDir+"/psql", 1)
-		if out, err := s.Command(t.Context(), "/bin/sh", "-c", script).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v: %s", script, err, out)
-		}
+		conn, err := s.Connect(t.Context(), database)
+		must.Succeed(t, err)
+		defer func() { _ = conn.Close(t.Context()) }()
+		execute(t, conn, "SET client_encoding = UTF8")
+		execute(t, conn, sql)
 	}
 	run(`CREATE TABLE U&"b\00FCcher" (id serial); SELECT setval(seqrelid, 2000000000) FROM pg_sequence`)
 	check, err := s.Connect(t.Context(), database)
