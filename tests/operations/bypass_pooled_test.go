@@ -103,12 +103,13 @@ func checkPooledBypassExpires(t *testing.T, c *clustertest.Cluster) {
 	c.MustRun(t, old, "config", "set", "--yes", "pooler=transaction")
 	awaitPooledBypass(t, c, old)
 	writers := startPooledWriters(t, c, old)
-	clustertest.Must(t, c.Signal(old, syscall.SIGSTOP))
+	daemon, _ := c.Daemon(old)
+	clustertest.Must(t, c.Host(old).Signal(daemon, syscall.SIGSTOP))
 	c.AwaitStatus(t, next, "a failover", func(s api.Status) bool { return s.Leader == next })
 	for _, w := range writers {
 		c.AwaitCommit(t, w)
 	}
-	clustertest.Must(t, c.Signal(old, syscall.SIGCONT))
+	clustertest.Must(t, c.Host(old).Signal(daemon, syscall.SIGCONT))
 	c.AwaitHealthy(t)
 	for _, w := range writers {
 		writes := w.Stop()
