@@ -71,7 +71,8 @@ func (p *probePlan) due(now time.Time, pooled bool) (names []string) {
 		return nil
 	}
 	delay := revisitDelay
-	if pooled {
+	// Without defaultDatabase, the others must show a fault of the whole server. Its connection limit can block all password lookups.
+	if _, probesDefault := p.databases[defaultDatabase]; pooled && probesDefault {
 		delay = pooledRevisitDelay
 	}
 	// A database whose failure is not confirmed yet comes first. Otherwise none would be, if many fail.

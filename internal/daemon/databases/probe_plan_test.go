@@ -99,3 +99,11 @@ func TestProbeConfirmsFailureInTime(t *testing.T) {
 		}
 	}
 }
+
+func TestPooledProbeWithoutDefaultDatabase(t *testing.T) {
+	plan, start := probePlan{primary: "n1"}, time.Now()
+	plan.setDatabases([]string{"app"}, start)
+	if got := plan.due(start.Add(revisitDelay), true); len(got) != 1 || got[0] != "app" {
+		t.Errorf("the databases %q are due, want app", got)
+	}
+}

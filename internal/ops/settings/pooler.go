@@ -42,7 +42,8 @@ func PoolResetWarnings(before, next cluster.Settings) []string {
 	}
 	return []string{"with pool_reset=off and pooler=transaction, clients of the same user and database inherit each other's settings, " +
 		"roles, temporary tables and advisory locks. One SET without LOCAL can show a tenant's rows to another, and one pg_dump " +
-		"empties the search_path of other clients. Use it only if no client keeps session state"}
+		"empties the search_path of other clients. Use it only if no client keeps session state. " +
+		"A migration can also break the prepared statements of new clients: pgha help pooler"}
 }
 
 // reservedConnections are left for superusers, pgha and the pooler's password lookups.
