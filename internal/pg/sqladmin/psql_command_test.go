@@ -24,7 +24,7 @@ func TestPsqlCommandRunsAsPrinted(t *testing.T) {
 	must.Succeed(t, err)
 	defer func() { _ = conn.Close(t.Context()) }()
 	var intact bool
-	must.Succeed(t, conn.QueryRow(t.Context(), `SELECT word = U&'b\00FCcher' FROM words`).Scan(&intact))
+	must.Succeed(t, conn.QueryRow(t.Context(), `SELECT word = U&'b\00FCcher' FROM public.words`).Scan(&intact))
 	if !intact {
 		t.Error("the command has garbled the word")
 	}

@@ -150,7 +150,7 @@ func testNames(t *testing.T, s *pgserver.Server) {
 		execute(t, conn, "SET client_encoding = UTF8")
 		execute(t, conn, sql)
 	}
-	run(`CREATE TABLE U&"b\00FCcher" (id serial); SELECT setval(seqrelid, 2000000000) FROM pg_sequence`)
+	run(`CREATE TABLE public.U&"b\00FCcher" (id serial); SELECT setval(seqrelid, 2000000000) FROM pg_sequence`)
 	check, err := s.Connect(t.Context(), database)
 	must.Succeed(t, err)
 	defer func() { _ = check.Close(t.Context()) }()
