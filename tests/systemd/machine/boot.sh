@@ -21,8 +21,9 @@ export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network
 export SYSTEMD_NSPAWN_TMPFS_TMP=0
 # Debian 12's nspawn forbids these calls. Tests that need Landlock set PGHA_LANDLOCK.
 landlock='landlock_create_ruleset landlock_add_rule landlock_restrict_self'
+# Unlike a VM, systemd-nspawn refuses pidfd_getfd by default. The pooled bypass needs it.
 exec systemd-nspawn --quiet --boot --directory="$dir/root" --machine="$name" \
 	--register=no --keep-unit --settings=no --console=pipe --link-journal=no \
 	--resolv-conf=off --timezone=off \
-	${PGHA_LANDLOCK:+--system-call-filter="$landlock"} \
+	--system-call-filter=pidfd_getfd ${PGHA_LANDLOCK:+--system-call-filter="$landlock"} \
 	--network-namespace-path="$dir/netns" --capability=CAP_NET_ADMIN
