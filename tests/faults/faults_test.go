@@ -3,6 +3,7 @@
 package faults
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -70,6 +71,9 @@ func TestFaults(t *testing.T) {
 		seed = uint64(time.Now().UnixNano())
 	}
 	s := newSeries(t, seed)
+	if soak {
+		s.reportPath = cmp.Or(s.reportPath, reportPage)
+	}
 	selected := strings.Contains(flag.Lookup("test.run").Value.String(), "/")
 	s.onlyQuick = !soak && !selected
 	for round := range rounds {
@@ -89,20 +93,16 @@ func TestFaults(t *testing.T) {
 	for round := range rounds {
 		s.runRound(t, round, siteFaults)
 	}
-	if soak {
-		if err := s.report.write(); err != nil {
-			t.Error(err)
-		}
-	}
 }
 
 // series runs trials that share a cluster until a trial fails.
 type series struct {
-	onlyQuick bool
-	withSites bool // the cluster has a remote node
-	rng       *rand.Rand
-	report    report
-	cluster   *cluster
+	onlyQuick  bool
+	withSites  bool // the cluster has a remote node
+	rng        *rand.Rand
+	report     report
+	reportPath string // the page that the series updates when it ends, if any
+	cluster    *cluster
 }
 
 // newSeries returns a series whose cluster is destroyed when the test ends. PGHA_SEED overrides seed.
@@ -114,9 +114,19 @@ func newSeries(t *testing.T, seed uint64) *series {
 		}
 	}
 	t.Logf("seed %d; to repeat: PGHA_SEED=%d", seed, seed)
-	s := &series{rng: rand.New(rand.NewPCG(seed, 0)), report: report{}}
+	s := &series{rng: rand.New(rand.NewPCG(seed, 0)), report: report{}, reportPath: os.Getenv("PGHA_FAULTS_REPORT")}
+	t.Cleanup(func() { s.writeReport(t) })
 	t.Cleanup(func() { s.closeCluster(t) })
 	return s
+}
+
+func (s *series) writeReport(t *testing.T) {
+	if s.reportPath == "" {
+		return
+	}
+	if err := s.report.write(s.reportPath); err != nil {
+		t.Error(err)
+	}
 }
 
 func (s *series) ensureCluster(t *testing.T) {

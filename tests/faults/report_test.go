@@ -3,48 +3,36 @@
 package faults
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"slices"
 	"strings"
 	"testing"
+
+	"pgha/internal/base/host"
 )
 
 const reportPage = "../../docs/FAULTS.md"
 
-// report collects the results for reportPage.
-type report struct {
-	order []string
-	rows  map[string]*reportRow
-}
+// report collects the results for reportPage, by the name of the fault.
+type report map[string]reportRow
 
-type reportRow struct {
-	fault                   fault
-	runs, failed, failovers int
-}
+type reportRow struct{ runs, failed, failovers int }
 
-func (r *report) add(f fault, res trialResult, failed bool) {
-	if r.rows == nil {
-		r.rows = map[string]*reportRow{}
-	}
-	row := r.rows[f.name]
-	if row == nil {
-		row = &reportRow{fault: f}
-		r.rows[f.name] = row
-		r.order = append(r.order, f.name)
-	}
+func (r report) add(f fault, res trialResult, failed bool) {
+	row := r[f.name]
 	row.runs++
 	if failed {
 		row.failed++
 	} else if res.failedOver {
 		row.failovers++
 	}
+	r[f.name] = row
 }
 
 const reportHeader = `# Faults
 
-This page lists every fault that the tests inject, with its guarantee and its number of runs. ` + "`make soak`" + ` generates it. The
+This page lists every fault that the tests inject, with its guarantee and its latest series of runs. ` + "`make soak`" + ` generates it. The
 [benchmarks](BENCHMARKS.md) measure the downtime, and the [failure scenarios](failures.md) describe the effect on clients.
 
 The cluster has two data nodes and a witness on one machine, with synchronous replication and the bypass. Clients write through port 5432 of
@@ -56,47 +44,68 @@ both data nodes, and directly to both servers. **Every fault has these guarantee
 * Writes resume, and the cluster becomes healthy once the fault has ended.
 
 The column "guarantee" adds whether the primary must change (*failover*), must stay (*no failover*), or may do *either*.
-A host that loses power also loses its unsynced writes.
+A host that loses power also loses its unsynced writes. A single run shows that pgha can handle a fault, but says little about rare races.
 
 The faults named "site-" add a remote node in a [second site](second-site.md), with a round trip of 80 ms. An interrupted move is repeated,
 and each run includes the move back. A forced move may lose the writes after the time that it announces, so its registers are not checked.
 
-| fault | description | guarantee | runs | failed | failovers |
-|---|---|---|--:|--:|--:|
+| fault | description | guarantee | system | runs | failed | failovers |
+|---|---|---|---|--:|--:|--:|
 `
 
-func (r *report) render() string {
+// rowStart returns the cells of a fault's row that do not depend on its runs.
+func rowStart(f fault) string {
+	return fmt.Sprintf("| %s | %s | %s |", f.name, f.description, f.expect)
+}
+
+// render returns the page. A fault that did not run keeps its row of the former page, so that a soak can run in parts.
+func (r report) render(list []fault, system, formerPage string) string {
 	var b strings.Builder
 	b.WriteString(reportHeader)
-	for _, name := range r.order {
-		row := r.rows[name]
-		fmt.Fprintf(&b, "| %s | %s | %s | %d | %d | %d |\n",
-			name, row.fault.description, row.fault.expect, row.runs, row.failed, row.failovers)
+	for _, f := range list {
+		if row, ran := r[f.name]; ran {
+			fmt.Fprintf(&b, "%s %s | %d | %d | %d |\n", rowStart(f), system, row.runs, row.failed, row.failovers)
+			continue
+		}
+		for line := range strings.Lines(formerPage) {
+			if strings.HasPrefix(line, rowStart(f)) {
+				b.WriteString(line)
+			}
+		}
 	}
 	return b.String()
 }
 
-// write saves the report to PGHA_FAULTS_REPORT, by default reportPage.
-func (r *report) write() error {
-	path := cmp.Or(os.Getenv("PGHA_FAULTS_REPORT"), reportPage)
-	if err := os.WriteFile(path, []byte(r.render()), 0o644); err != nil {
+// write updates the page at path.
+func (r report) write(path string) error {
+	former, err := os.ReadFile(path)
+	if err != nil && !os.IsNotExist(err) {
+		return fmt.Errorf("read report: %w", err)
+	}
+	page := r.render(slices.Concat(faults, siteFaults), host.LocalSystem().ShortName(), string(former))
+	if err := os.WriteFile(path, []byte(page), 0o644); err != nil {
 		return fmt.Errorf("write report: %w", err)
 	}
 	return nil
 }
 
 func TestReportRendersRows(t *testing.T) {
-	var p report
 	a := fault{name: "a", description: "A happens", expect: expectFailover}
 	b := fault{name: "b", description: "B happens", expect: expectEither}
-	for range 3 {
-		p.add(a, trialResult{failedOver: true}, false)
+	removed := fault{name: "c", description: "C happens", expect: expectEither}
+	first, second := report{}, report{}
+	for _, f := range []fault{a, b, removed} {
+		first.add(f, trialResult{}, false)
 	}
-	p.add(a, trialResult{}, true)
-	p.add(b, trialResult{}, false)
-	want := "| a | A happens | failover | 4 | 1 | 3 |\n| b | B happens | either | 1 | 0 | 0 |\n"
-	if got := p.render(); !strings.HasSuffix(got, "|\n"+want) {
-		t.Errorf("report ends in\n%s\nwant\n%s", got[max(0, len(got)-len(want)-20):], want)
+	for range 3 {
+		second.add(a, trialResult{failedOver: true}, false)
+	}
+	second.add(a, trialResult{}, true)
+	page := first.render([]fault{a, b, removed}, "Debian 12", "")
+	page = second.render([]fault{a, b}, "Debian 13", page)
+	want := "| a | A happens | failover | Debian 13 | 4 | 1 | 3 |\n| b | B happens | either | Debian 12 | 1 | 0 | 0 |\n"
+	if got := strings.TrimPrefix(page, reportHeader); got != want {
+		t.Errorf("the rows are\n%s\nwant\n%s", got, want)
 	}
 }
 
@@ -106,7 +115,7 @@ func TestReportListsEveryFault(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, f := range slices.Concat(faults, siteFaults) {
-		if !strings.Contains(string(page), fmt.Sprintf("| %s | %s | %s |", f.name, f.description, f.expect)) {
+		if !strings.Contains(string(page), rowStart(f)) {
 			t.Errorf("%s lacks the fault %s, or describes it differently: run make soak ROUNDS=1", reportPage, f.name)
 		}
 	}
