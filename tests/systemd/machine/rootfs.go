@@ -39,7 +39,9 @@ var Packages = []string{
 }
 
 // basePackages are installed in every machine, in addition to sudo and cloud-init, as in a small Debian cloud image.
-var basePackages = []string{"systemd", "systemd-sysv", "dbus", "iproute2", "ca-certificates", "procps", "openssh-server", "python3"}
+var basePackages = []string{
+	"systemd", "systemd-sysv", "dbus", "iproute2", "ca-certificates", "procps", "openssh-server", "python3", "e2fsprogs",
+}
 
 // ExtraPackages can also be installed with apt-get: a firewall, and packages that security audits require.
 var ExtraPackages = []string{
