@@ -231,8 +231,10 @@ BENCH_PACKAGES = etcd-server postgresql-contrib
 # The rows to measure and the runs per row: see docs/BENCHMARKS.md.
 ROWS ?=
 RUNS ?= 5
+# BUILD=no measures the existing binary. Each result changes the manual in it, so a new build would be another one.
+BUILD = yes
 
-bench: deps build ## measure outages and costs of pgha and of Debian's packages (ROWS, RUNS); write docs/BENCHMARKS.md
+bench: deps $(if $(filter no,$(BUILD)),,build) ## measure outages and costs of pgha and of Debian's packages (ROWS, RUNS); write docs/BENCHMARKS.md
 ifeq ($(ROWS),major)
 # This row uses its own hosts and only prints its result.
 	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Pause -benchtime $(RUNS)x ./tests/major

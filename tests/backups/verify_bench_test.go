@@ -5,28 +5,21 @@ package backups
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"pgha/api"
 	"pgha/tests/clustertest"
-	"pgha/tests/pgserver"
 	"pgha/tests/testbed"
 )
 
 const (
 	benchScale = "--scale=135" // 2 GB
-	// The goals for the command's time relative to pg_checksums, and for the throughput during a scheduled run.
-	maxTimeRatio       = 1.5
+	// minThroughputRatio is the goal during a scheduled run. tests/bench measures the speed of the command.
 	minThroughputRatio = 0.95
 	referencePeriod    = 20 * time.Second
 )
@@ -69,50 +62,7 @@ func BenchmarkVerification(b *testing.B) {
 	v.pgha("psql", "-c", "CREATE DATABASE app")
 	v.must(v.pgbench(b.Context(), "--initialize", benchScale))
 	v.pgha("doctor", "--data")
-	b.Run("command", func(b *testing.B) { verifyBench{v.Cluster, b}.measureCommand() })
-	b.Run("scheduled", func(b *testing.B) { verifyBench{v.Cluster, b}.measureSchedule() })
-}
-
-// measureCommand compares with pg_checksums on two stopped copies at once, because the two nodes share this machine's disk too.
-func (v verifyBench) measureCommand() {
-	plain := pgserver.New(v.b, "--data-checksums")
-	plain.Run(v.b, "pg_ctl", "start", "-l", plain.Dir+"/log", "-o", "-k "+plain.Dir+" -c listen_addresses= -c fsync=off")
-	plain.Run(v.b, "pgbench", "--initialize", benchScale, "postgres")
-	plain.Run(v.b, "pg_ctl", "stop", "-t", "600")
-	v.must(plain.Command(v.b.Context(), "cp", "-a", plain.Dir+"/data", plain.Dir+"/second").Run())
-	var own, reference []float64
-	for v.b.Loop() {
-		v.must(evict(plain.Dir))
-		start := time.Now()
-		second := plain.Command(v.b.Context(), plain.BinDir+"/pg_checksums", "--check", plain.Dir+"/second")
-		v.must(second.Start())
-		plain.Run(v.b, "pg_checksums", "--check")
-		v.must(second.Wait())
-		reference = append(reference, time.Since(start).Seconds())
-		start = time.Now()
-		v.pgha("doctor", "--data")
-		own = append(own, time.Since(start).Seconds())
-	}
-	v.b.Logf("pgha doctor --data: %.2f s; pg_checksums --check: %.2f s", own, reference)
-	ratio := median(own) / median(reference)
-	v.b.ReportMetric(ratio, "time-ratio")
-	if ratio > maxTimeRatio {
-		v.b.Errorf("the command takes %.2f times as long as pg_checksums; the goal is %.1f", ratio, maxTimeRatio)
-	}
-}
-
-// evict removes files from the page cache, so that pg_checksums reads the disk as pgha does.
-func evict(dir string) error {
-	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || !entry.Type().IsRegular() {
-			return err
-		}
-		f, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		return errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
-	})
+	v.measureSchedule()
 }
 
 // measureSchedule compares the throughput during each scheduled run with the mean of the periods before and after it.

@@ -18,7 +18,7 @@ const busyProfile = "busy"
 // busyScale is pgbench's scale factor for a database of 2.2 GB.
 const busyScale, busyAccounts = 140, busyScale * 100_000
 
-// busyParameters apply to both systems. They are pgha's defaults for 2 GB of memory and a disk of 80 GB.
+// busyParameters apply to all systems. They are pgha's defaults for 2 GB of memory and a disk of 80 GB.
 var busyParameters = map[string]string{"shared_buffers": "512MB", "max_wal_size": "4GB", "min_wal_size": "1GB", "wal_keep_size": "1GB"}
 
 // figures are the results of one run of a busyRow. Each is stored as a Cost, with the key as its metric.
@@ -28,7 +28,7 @@ type figures map[string]float64
 type busyRow struct {
 	name, title string
 	idle        bool // a reference for a ratio, measured before the database is filled
-	bothSystems bool
+	allSystems  bool
 	measure     func(c *cluster, ctx context.Context, primary string) (figures, error)
 }
 
@@ -37,18 +37,18 @@ const (
 	idleSwitchover, idlePowerOff = "idle-switchover", "idle-power-off"
 	busySwitchover, busyPowerOff = "busy-switchover", "busy-power-off"
 	busyBacklog, busyCache       = "busy-backlog", "busy-cache"
-	busyBackup, busyIncremental  = "busy-backup", "busy-incremental"
+	busyIncremental              = "busy-incremental"
 	busyArchive, busyBacklogOff  = "busy-archive", "busy-backlog-power-off"
 )
 
 var busyRows = []busyRow{
 	{name: idleSwitchover, title: "switchover, idle", idle: true, measure: (*cluster).measurePooledSwitchover},
 	{name: idlePowerOff, title: "power-off, idle", idle: true, measure: (*cluster).measurePooledPowerOff},
-	{name: busySwitchover, title: "switchover, busy", bothSystems: true, measure: (*cluster).measurePooledSwitchover},
+	{name: busySwitchover, title: "switchover, busy", allSystems: true, measure: (*cluster).measurePooledSwitchover},
 	{name: busyBacklog, title: "switchover, busy, with a replay backlog", measure: (*cluster).measureBacklogSwitchover},
-	{name: busyPowerOff, title: "power-off, busy", bothSystems: true, measure: (*cluster).measurePooledPowerOff},
+	{name: busyPowerOff, title: "power-off, busy", allSystems: true, measure: (*cluster).measurePooledPowerOff},
 	{name: busyBacklogOff, title: "power-off, busy, with a replay backlog", measure: (*cluster).measureBacklogPowerOff},
-	{name: busyBackup, measure: (*cluster).measureFullBackup},
+	{name: ratesRow, measure: (*cluster).measureRates},
 	{name: busyArchive, measure: (*cluster).measureArchiving},
 	{name: busyIncremental, measure: (*cluster).measureIncrementalBackups},
 	{name: busyCache, measure: (*cluster).measureCacheWarming},
@@ -61,16 +61,18 @@ func busyRowsNamed(name string) []busyRow {
 // figureDatabaseMB is recorded by every run.
 const figureDatabaseMB = "database_mb"
 
-// pendingBusyTasks returns the remaining runs, row by row, alternating between systems.
+const databaseSizeSQL = "SELECT pg_database_size(current_database())"
+
+// pendingBusyTasks returns the remaining runs, system by system, so that only one large database needs the disk and the page cache.
 func (p *progress) pendingBusyTasks(o options) (tasks []task) {
-	for _, row := range o.busy {
-		for round := range o.runs {
-			for _, name := range o.systems {
-				if name != "pgha" && !row.bothSystems || len(p.cost(name, figureDatabaseMB, row.name)) > round {
+	for _, name := range o.systems {
+		for _, row := range o.busy {
+			for round := range o.runs {
+				if name != "pgha" && !row.allSystems || len(p.cost(name, figureDatabaseMB, row.name)) > round {
 					continue
 				}
 				tasks = append(tasks, task{name, row.name, func(ctx context.Context, h *harness) (string, error) {
-					f, err := h.measureBusy(ctx, name, row)
+					f, err := h.measureBusy(ctx, name, row, faultDelay(name, round, o.runs))
 					if err != nil {
 						return "", errors.Join(err, h.drop(name))
 					}
@@ -91,9 +93,12 @@ func (p *progress) pendingBusyTasks(o options) (tasks []task) {
 // busyTimeout covers filling the database and one run.
 const busyTimeout = 15 * time.Minute
 
-func (h *harness) measureBusy(ctx context.Context, name string, row busyRow) (figures, error) {
+func (h *harness) measureBusy(ctx context.Context, name string, row busyRow, delay time.Duration) (figures, error) {
 	ctx, cancel := context.WithTimeout(ctx, busyTimeout)
 	defer cancel()
+	if err := h.dropOthers(name); err != nil {
+		return nil, err
+	}
 	if c := h.clusters[name]; c != nil && (c.async || c.instant || c.filled && row.idle) {
 		if err := h.drop(name); err != nil {
 			return nil, err
@@ -110,11 +115,14 @@ func (h *harness) measureBusy(ctx context.Context, name string, row busyRow) (fi
 	if err != nil {
 		return nil, err
 	}
-	size, err := c.queryNumber(ctx, primary, "SELECT pg_database_size(current_database())")
+	size, err := c.queryNumber(ctx, primary, databaseSizeSQL)
 	if err != nil {
 		return nil, err
 	}
-	syscall.Sync() // the clusters share a disk: keep the previous run's writeback out of this one
+	syscall.Sync() // keep the previous run's writeback out of this one
+	if err := sleep(ctx, delay); err != nil {
+		return nil, err
+	}
 	f, err := row.measure(c, ctx, primary)
 	if err != nil {
 		return nil, err

@@ -2,33 +2,15 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"time"
 )
 
 // Figures of backups and WAL archiving.
 const (
-	figureFullBackup, figureBaseBackup           = "backup_seconds", "pg_basebackup_seconds"
 	figureLoad, figureArchived                   = "load_seconds", "archived_seconds"
 	figureFullMB, figureNewestMB, figureSpreadMB = "full_mb", "incremental_newest_mb", "incremental_spread_mb"
 )
-
-func (c *cluster) measureFullBackup(ctx context.Context, primary string) (figures, error) {
-	// Otherwise only the first of the two backups pays for a checkpoint.
-	if _, err := c.psql(ctx, primary, "CHECKPOINT"); err != nil {
-		return nil, err
-	}
-	start := time.Now()
-	if _, err := c.backUp(ctx, primary, "--full"); err != nil {
-		return nil, err
-	}
-	between := time.Now()
-	_, _, err := baseBackup(ctx, c, primary)
-	f := figures{figureFullBackup: between.Sub(start).Seconds(), figureBaseBackup: time.Since(between).Seconds()}
-	return f, errors.Join(err, os.RemoveAll(c.baseBackupDir()))
-}
 
 // measureIncrementalBackups updates 1 % of the rows twice: the newest ones, as most applications do, and every hundredth.
 func (c *cluster) measureIncrementalBackups(ctx context.Context, primary string) (figures, error) {

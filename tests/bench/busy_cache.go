@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"pgha/internal/base/pagecache"
 )
 
@@ -28,8 +26,7 @@ func (c *cluster) measureCacheWarming(ctx context.Context, primary string) (figu
 		return nil, err
 	}
 	for _, h := range dataHosts {
-		err := c.forEachDataFile(ctx, h, func(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) })
-		if err != nil {
+		if err := c.forEachDataFile(ctx, h, evict); err != nil {
 			return nil, err
 		}
 	}

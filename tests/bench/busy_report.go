@@ -10,6 +10,7 @@ type figureRef struct{ system, row, figure string }
 
 func ofPgha(row, figure string) figureRef  { return figureRef{"pgha", row, figure} }
 func ofStock(row, figure string) figureRef { return figureRef{"stock", row, figure} }
+func ofTuned(row, figure string) figureRef { return figureRef{tunedSystem, row, figure} }
 
 // busyRatios are quotients of medians. A limit of 0 means none.
 var busyRatios = []struct {
@@ -22,6 +23,8 @@ var busyRatios = []struct {
 	{"power-off, busy ÷ idle", " s", ofPgha(busyPowerOff, figureDowntime), ofPgha(idlePowerOff, figureDowntime), 1.3, 0},
 	{"switchover, pgha ÷ packages", " s", ofPgha(busySwitchover, figureDowntime), ofStock(busySwitchover, figureDowntime), 0.15, 0},
 	{"power-off, pgha ÷ packages", " s", ofPgha(busyPowerOff, figureDowntime), ofStock(busyPowerOff, figureDowntime), 0.15, 0},
+	{"switchover, pgha ÷ tuned packages", " s", ofPgha(busySwitchover, figureDowntime), ofTuned(busySwitchover, figureDowntime), 0, 0},
+	{"power-off, pgha ÷ tuned packages", " s", ofPgha(busyPowerOff, figureDowntime), ofTuned(busyPowerOff, figureDowntime), 0, 0},
 	{"switchover, downtime that pgha reports ÷ the clients'", " s",
 		ofPgha(busySwitchover, figureReported), ofPgha(busySwitchover, figureDowntime), 0, 0},
 	{"data fetched to rejoin ÷ database size", " MB",
@@ -33,7 +36,6 @@ var busyRatios = []struct {
 		ofPgha(busyPowerOff, figureRejoin), ofStock(busyPowerOff, figureRejoin), 0.5, 0},
 	{"cached on the new primary too ÷ cached on the old one", " MB",
 		ofPgha(busyCache, figureSharedMB), ofPgha(busyCache, figureCachedMB), 0, 0.9},
-	{"full backup ÷ `pg_basebackup`", " s", ofPgha(busyBackup, figureFullBackup), ofPgha(busyBackup, figureBaseBackup), 1.2, 0},
 	{"time to archive a bulk load ÷ time of the load", " s", ofPgha(busyArchive, figureArchived), ofPgha(busyArchive, figureLoad), 1.25, 0},
 	{"incremental ÷ full backup, newest 1 % of the rows changed", " MB",
 		ofPgha(busyIncremental, figureNewestMB), ofPgha(busyIncremental, figureFullMB), 0.4, 0},

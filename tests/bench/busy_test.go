@@ -41,7 +41,7 @@ func TestBusySectionMarksMissedTargets(t *testing.T) {
 			t.Errorf("missing %q in:\n%s", want, got)
 		}
 	}
-	if strings.Contains(got, "pg_basebackup") {
+	if strings.Contains(got, "bulk load") {
 		t.Errorf("a ratio without measurements is shown:\n%s", got)
 	}
 }

@@ -23,9 +23,11 @@ type clientRow struct {
 }
 
 // Names of clientRows.
-const clientsDirect, clientsPooled, clientsStock = "clients-direct", "clients-pooled", "clients-stock"
+const clientsDirect, clientsPooled, clientsStock, clientsTuned = "clients-direct", "clients-pooled", "clients-stock", "clients-tuned"
 
-var clientRows = []clientRow{{clientsDirect, "pgha", "off"}, {clientsPooled, "pgha", "transaction"}, {clientsStock, "stock", ""}}
+var clientRows = []clientRow{
+	{clientsDirect, "pgha", "off"}, {clientsPooled, "pgha", "transaction"}, {clientsStock, "stock", ""}, {clientsTuned, tunedSystem, ""},
+}
 
 func clientRowsNamed(name string) []clientRow {
 	return slices.DeleteFunc(slices.Clone(clientRows), func(r clientRow) bool { return name != clientsRow && r.name != name })
@@ -43,8 +45,8 @@ const (
 	observeSwitchover = 2 * time.Second
 	// clientPatience outlasts a failover of the stock system.
 	clientPatience = time.Minute
-	// clientRowTimeout covers all events of one row.
-	clientRowTimeout = 15 * time.Minute
+	// clientRunTimeout covers all events of one run.
+	clientRunTimeout = 15 * time.Minute
 )
 
 // ClientRun is one run of a clientRow, stored as a line of the results.
@@ -97,47 +99,46 @@ func (r results) clientRunsFor(row string) []ClientRun {
 	return slices.DeleteFunc(slices.Clone(r.ClientRuns), func(run ClientRun) bool { return run.Row != row })
 }
 
-func (p *progress) pendingClientTasks(o options, round int) (tasks []task) {
+func (p *progress) pendingClientTasks(o options) (tasks []task) {
 	for _, row := range o.clients {
-		if !slices.Contains(o.systems, row.system) || len(p.clientRunsFor(row.name)) > round {
+		if !slices.Contains(o.systems, row.system) || len(p.clientRunsFor(row.name)) >= o.runs {
 			continue
 		}
 		tasks = append(tasks, task{row.system, row.name, func(ctx context.Context, h *harness) (string, error) {
-			run := ClientRun{Row: row.name, Date: time.Now().UTC(), On: o.environment, Gaps: map[string]Millis{}}
-			err := h.measureClients(ctx, row, &run)
-			if err := errors.Join(err, h.drop(row.system)); err != nil {
-				return "", err
-			}
-			p.ClientRuns = append(p.ClientRuns, run)
-			return run.String(), appendLines(filepath.Join(p.dir, clientsFile), run)
+			ctx, cancel := context.WithTimeout(ctx, time.Duration(o.runs)*clientRunTimeout)
+			defer cancel()
+			err := p.measureClients(ctx, h, o, row)
+			return "done", errors.Join(err, h.close()) // other rows depend on the settings that this one has changed
 		}})
 	}
 	return tasks
 }
 
-// measureClients uses a new cluster, because it changes settings on which other rows depend. The caller drops it.
-func (h *harness) measureClients(ctx context.Context, row clientRow, run *ClientRun) error {
-	ctx, cancel := context.WithTimeout(ctx, clientRowTimeout)
-	defer cancel()
-	if err := h.drop(row.system); err != nil {
-		return err
+// measureClients performs the remaining runs of a row. Those of pgha share a cluster. The packages get a new one for each run,
+// which is ready sooner than the failed host would be.
+func (p *progress) measureClients(ctx context.Context, h *harness, o options, row clientRow) error {
+	if row.system != "pgha" {
+		return p.repeatClientRuns(o, row, func(round int, run *ClientRun) error {
+			c, err := h.onlyNewCluster(ctx, row.system)
+			if err != nil {
+				return err
+			}
+			if err := sleep(ctx, faultDelay(row.system, round, o.runs)); err != nil {
+				return err
+			}
+			return c.measureStockClient(ctx, c.system.(*stockSystem), run)
+		})
 	}
-	c, err := h.cluster(ctx, row.system)
+	c, err := h.onlyNewCluster(ctx, row.system)
 	if err != nil {
 		return err
 	}
-	if stock, ok := c.system.(*stockSystem); ok {
-		return c.measureStockClient(ctx, stock, run)
-	}
-	return c.measurePghaClients(ctx, c.system.(*pghaSystem), row.pooler, run)
-}
-
-func (c *cluster) measurePghaClients(ctx context.Context, s *pghaSystem, pooler string, run *ClientRun) error {
+	s := c.system.(*pghaSystem)
 	// The pools of all processes open about 170 connections, and the sessions through a failed host linger.
 	if err := s.setParameters(ctx, dataHosts[0], map[string]string{"max_connections": "300"}); err != nil {
 		return err
 	}
-	if err := s.setConfig(ctx, dataHosts[0], "pooler="+pooler); err != nil {
+	if err := s.setConfig(ctx, dataHosts[0], "pooler="+row.pooler); err != nil {
 		return err
 	}
 	primary, err := c.awaitHealthy(ctx)
@@ -154,15 +155,36 @@ func (c *cluster) measurePghaClients(ctx context.Context, s *pghaSystem, pooler 
 			return err
 		}
 	}
-	first := matrix.FirstHost()
-	if primary != first {
+	if primary != matrix.FirstHost() {
 		if err := c.switchover(ctx, primary); err != nil {
 			return err
 		}
 	}
+	return p.repeatClientRuns(o, row, func(_ int, run *ClientRun) error { return c.measurePghaClients(ctx, s, matrix.Matrix, run) })
+}
+
+// repeatClientRuns saves each run immediately.
+func (p *progress) repeatClientRuns(o options, row clientRow, measure func(round int, run *ClientRun) error) error {
+	for round := len(p.clientRunsFor(row.name)); round < o.runs; round++ {
+		run := ClientRun{Row: row.name, Date: time.Now().UTC(), On: o.environment, Gaps: map[string]Millis{}}
+		if err := measure(round, &run); err != nil {
+			return err
+		}
+		logf("%s: %s", row.name, run)
+		p.ClientRuns = append(p.ClientRuns, run)
+		if err := appendLines(filepath.Join(p.dir, clientsFile), run); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// measurePghaClients begins and ends with the primary on the first host.
+func (c *cluster) measurePghaClients(ctx context.Context, s *pghaSystem, matrix *clients.Matrix, run *ClientRun) error {
+	first := matrix.FirstHost()
 	// The first failure makes the first host the replica.
 	for _, event := range []string{eventPrimary, eventReplica} {
-		if err := c.measureSilence(ctx, matrix.Matrix, event, run); err != nil {
+		if err := c.measureSilence(ctx, matrix, event, run); err != nil {
 			return err
 		}
 		if err := s.PowerOn(ctx, first); err != nil {

@@ -41,6 +41,7 @@ func (r results) comparedClientTable() string {
 		{"load balancer", "pgha", clientsDirect, clients.LoadBalancer},
 		{"list of hosts", "pgha", clientsDirect, clients.HostList},
 		{"list of hosts", "stock", clientsStock, clients.HostList},
+		{"list of hosts", tunedSystem, clientsTuned, clients.HostList},
 	} {
 		gaps, recovered := r.clientGaps(line.row, clientKey(comparedClient, line.route, eventPrimary))
 		if len(gaps) == 0 {

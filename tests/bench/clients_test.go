@@ -34,8 +34,8 @@ func TestClientSection(t *testing.T) {
 			t.Errorf("it lacks %q:\n%s", want, got)
 		}
 	}
-	pending := (&progress{results: r}).pendingClientTasks(options{clients: clientRows, systems: []string{"pgha"}}, 1)
+	pending := (&progress{results: r}).pendingClientTasks(options{clients: clientRows, systems: []string{"pgha"}, runs: 2})
 	if len(pending) != 1 || pending[0].row != clientsPooled {
-		t.Errorf("the second round has the tasks %v, want only %s", pending, clientsPooled)
+		t.Errorf("two runs need the tasks %v, want only %s", pending, clientsPooled)
 	}
 }

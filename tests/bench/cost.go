@@ -29,14 +29,9 @@ type Cost struct {
 	On      string    `json:"on"`
 }
 
-const (
-	// settleTime is the wait before a new cluster counts as idle: nodes poll faster for 30 s after an event, and save their first
-	// snapshot after a minute.
-	settleTime = 75 * time.Second
-	// idleTime is the sampling period for an idle cluster. etcd writes its database every 30 s and a snapshot every 50 s, which
-	// would skew a shorter period.
-	idleTime = 150 * time.Second
-)
+// settleTime is the wait before a new cluster counts as idle: nodes poll faster for 30 s after an event, and save their first
+// snapshot after a minute.
+const settleTime = 75 * time.Second
 
 // Values of Cost.Metric.
 const (
@@ -71,13 +66,17 @@ var costRows = []struct {
 func (r results) costTable() string {
 	var b strings.Builder
 	for _, f := range costRows {
-		ours, stock := r.cost("pgha", f.metric, f.of), r.cost("stock", f.metric, f.of)
-		if len(ours)+len(stock) == 0 {
-			continue
+		cells, measured := "", false
+		for _, system := range systemNames {
+			values := r.cost(system, f.metric, f.of)
+			cells += " " + values.summary(f.unit, formatShort) + " |"
+			measured = measured || len(values) > 0
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s |\n", f.title, ours.summary(f.unit, formatShort), stock.summary(f.unit, formatShort))
+		if measured {
+			fmt.Fprintf(&b, "| %s |%s\n", f.title, cells)
+		}
 	}
-	return table("| resource | pgha | packages |\n|---|--:|--:|", b.String())
+	return table("| resource | pgha | packages | tuned packages |\n|---|--:|--:|--:|", b.String())
 }
 
 const mega = 1e6
@@ -192,29 +191,29 @@ func (r results) cost(system, metric, subject string) sample {
 	return newSample(values)
 }
 
-func (c *cluster) measureIdle(ctx context.Context) ([]Cost, error) {
-	primary, err := c.awaitHealthy(ctx)
-	if err != nil {
-		return nil, err
+// measureSetups creates a cluster of pgha for each run, and leaves the last one running.
+func (h *harness) measureSetups(ctx context.Context, o options) (costs []Cost, err error) {
+	for range o.runs {
+		c, err := h.onlyNewCluster(ctx, "pgha")
+		if err != nil {
+			return nil, err
+		}
+		costs = append(costs, c.setupCosts()...)
 	}
-	if err := sleep(ctx, settleTime); err != nil {
-		return nil, err
+	return o.label("pgha", costs), nil
+}
+
+// resourceCosts returns the memory at the end of each window, and the traffic over all of them. One window would be skewed by
+// etcd's snapshot every 50 s, and by the WAL file that pgha archives every 4 minutes.
+func resourceCosts(readings []usage) (costs []Cost) {
+	for _, u := range readings[1:] {
+		costs = append(costs, u.hostCosts()...)
 	}
-	before, err := c.usage(primary)
-	if err == nil {
-		err = sleep(ctx, idleTime)
-	}
-	if err != nil {
-		return nil, err
-	}
-	after, err := c.usage(primary)
-	if err != nil {
-		return nil, err
-	}
-	d := after.at.Sub(before.at)
-	return append(after.hostCosts(),
-		Cost{Metric: costEtcdWrites, Value: (after.etcd - before.etcd) / d.Hours()},
-		Cost{Metric: costNetwork, Value: (after.network - before.network) / d.Hours()}), nil
+	first, last := readings[0], readings[len(readings)-1]
+	hours := last.at.Sub(first.at).Hours()
+	return append(costs,
+		Cost{Metric: costEtcdWrites, Value: (last.etcd - first.etcd) / hours},
+		Cost{Metric: costNetwork, Value: (last.network - first.network) / hours})
 }
 
 // hostCosts returns each host's memory.

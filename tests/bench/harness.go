@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 )
 
@@ -41,29 +40,15 @@ func (h *harness) drop(name string) error {
 	return errors.Join(c.close(), c.deleteData())
 }
 
-// measureCosts measures a new, idle cluster of each system. They share the period, because each process's usage is counted separately.
-func (h *harness) measureCosts(ctx context.Context, systems []string) ([][]Cost, error) {
-	if err := h.close(); err != nil {
-		return nil, err
-	}
-	for _, name := range systems {
-		if _, err := h.cluster(ctx, name); err != nil {
-			return nil, err
+// dropOthers destroys the clusters of all other systems, which would add load.
+func (h *harness) dropOthers(name string) error {
+	var errs []error
+	for other := range h.clusters {
+		if other != name {
+			errs = append(errs, h.drop(other))
 		}
 	}
-	const timeout = settleTime + idleTime + waitTimeout
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("not within %s", timeout))
-	defer cancel()
-	costs, errs := make([][]Cost, len(systems)), make([]error, len(systems))
-	var all sync.WaitGroup
-	for i, name := range systems {
-		all.Go(func() {
-			costs[i], errs[i] = h.clusters[name].measureIdle(ctx)
-			costs[i] = append(costs[i], h.clusters[name].setupCosts()...)
-		})
-	}
-	all.Wait()
-	return costs, errors.Join(errs...)
+	return errors.Join(errs...)
 }
 
 func (h *harness) cluster(ctx context.Context, name string) (*cluster, error) {
@@ -71,6 +56,14 @@ func (h *harness) cluster(ctx context.Context, name string) (*cluster, error) {
 		return c, nil
 	}
 	return h.bringUp(ctx, name, allHosts)
+}
+
+// onlyNewCluster replaces all clusters with a new one.
+func (h *harness) onlyNewCluster(ctx context.Context, name string) (*cluster, error) {
+	if err := h.close(); err != nil {
+		return nil, err
+	}
+	return h.cluster(ctx, name)
 }
 
 // bringUp creates a cluster. Only pgha supports hosts other than allHosts.
@@ -92,7 +85,7 @@ func (h *harness) bringUp(ctx context.Context, name string, hosts []string) (*cl
 	} else if name == "pgha" || name == pooledSystem {
 		s, err = newPgha(ctx, dir, h.bin, hosts)
 	} else {
-		s, err = newStock(ctx, dir)
+		s, err = newStock(ctx, dir, timersBySystem[name])
 	}
 	if err != nil {
 		return nil, err
@@ -105,10 +98,4 @@ func (h *harness) bringUp(ctx context.Context, name string, hosts []string) (*cl
 	return h.clusters[name], nil
 }
 
-func (h *harness) close() error {
-	var errs []error
-	for name := range h.clusters {
-		errs = append(errs, h.drop(name))
-	}
-	return errors.Join(errs...)
-}
+func (h *harness) close() error { return h.dropOthers("") }

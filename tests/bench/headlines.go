@@ -38,7 +38,7 @@ func (r results) slowOutages() (missed []string) {
 		if !s.headline {
 			continue
 		}
-		for _, goal := range s.missedGoals(r.runsFor("pgha", s.name), r.runsFor("stock", s.name)) {
+		for _, goal := range s.missedGoals(r.runsFor("pgha", s.name), r.fastestPackages(s.name)) {
 			missed = append(missed, s.name+": "+goal)
 		}
 	}

@@ -47,8 +47,8 @@ type options struct {
 	bin         string // the pgha to measure
 	environment string // versions and machine
 	scenarios   []scenario
-	costs, path bool
-	quiet       bool
+	quiet, path bool
+	profile     string // of pgha, if not the default
 	scaleSteps  []string
 	sizeGB      int // size of the large database
 	runs        int
@@ -60,23 +60,36 @@ type options struct {
 	clients  []clientRow
 }
 
-// costRow selects all cost measurements in ROWS.
+// costRow names the table of resources. In ROWS it means quietRow, whose clusters it shares.
 const costRow = "cost"
 
+// namesIn splits a variable of the environment at commas and spaces.
+func namesIn(variable string) []string {
+	return strings.Fields(strings.ReplaceAll(os.Getenv(variable), ",", " "))
+}
+
+// packageSystems returns the chosen systems other than pgha.
+func (o options) packageSystems() []string {
+	return slices.DeleteFunc(slices.Clone(o.systems), func(name string) bool { return name == "pgha" })
+}
+
 func readOptions(ctx context.Context) (options, error) {
-	o := options{bin: os.Getenv("PGHA_BIN"), scenarios: scenarios, costs: true, runs: defaultRuns,
-		keep: os.Getenv("KEEP") != "", systems: systemNames}
+	o := options{bin: os.Getenv("PGHA_BIN"), scenarios: scenarios, quiet: true, runs: defaultRuns,
+		keep: os.Getenv("KEEP") != "", systems: systemNames, profile: os.Getenv("PROFILE")}
+	if o.profile != "" && !slices.Contains(profiles, o.profile) {
+		return o, fmt.Errorf("there is no profile %q; there are %s", o.profile, strings.Join(profiles, ", "))
+	}
 	if o.bin == "" {
 		return o, errors.New("set PGHA_BIN to the program to measure")
 	}
-	if names := strings.Fields(strings.ReplaceAll(os.Getenv("ROWS"), ",", " ")); len(names) > 0 {
-		o.scenarios, o.costs = nil, false
+	if names := namesIn("ROWS"); len(names) > 0 {
+		o.scenarios, o.quiet = nil, false
 		for _, name := range names {
-			if name == costRow {
-				o.costs = true
+			if name == idleCluster {
+				o.scenarios = append(o.scenarios, scenarios...)
 				continue
 			}
-			if name == quietRow {
+			if name == quietRow || name == costRow {
 				o.quiet = true
 				continue
 			}
@@ -107,11 +120,11 @@ func readOptions(ctx context.Context) (options, error) {
 			o.scenarios = append(o.scenarios, scenarios[i])
 		}
 	}
-	if names := strings.Fields(os.Getenv("SYSTEMS")); len(names) > 0 {
+	if names := namesIn("SYSTEMS"); len(names) > 0 {
 		o.systems = names
 		for _, name := range names {
 			if !slices.Contains(systemNames, name) {
-				return o, fmt.Errorf("there is no system %q; there are %s", name, strings.Join(systemNames, " and "))
+				return o, fmt.Errorf("there is no system %q; there are %s", name, strings.Join(systemNames, ", "))
 			}
 		}
 	}
@@ -128,7 +141,7 @@ func readOptions(ctx context.Context) (options, error) {
 		return o, err
 	}
 	packages := []string{"patroni", "haproxy", "pgbackrest"}
-	if slices.Contains(o.systems, "stock") {
+	if len(o.packageSystems()) > 0 {
 		packages = append(packages, "etcd-server")
 	}
 	o.environment, err = describeEnvironment(ctx, o.bin, packages)
@@ -159,7 +172,7 @@ func describeEnvironment(ctx context.Context, bin string, packages []string) (st
 var errNoPostgres = errors.New("no PostgreSQL is installed")
 
 func rowNames() []string {
-	names := append([]string{costRow, quietRow, pathRow, stressRow, scaleRow, busyProfile, clientsRow}, stepNames(scaleRow)...)
+	names := append([]string{idleCluster, costRow, quietRow, pathRow, stressRow, scaleRow, busyProfile, clientsRow}, stepNames(scaleRow)...)
 	for _, r := range busyRows {
 		names = append(names, r.name)
 	}
@@ -191,11 +204,11 @@ func run(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return errors.Join(err, context.Cause(ctx))
 	}
-	return errors.Join(err, p.publish(o, err == nil), p.checkHeadlines(os.Getenv("PROFILE")), p.checkQuietGoals(), p.checkPathGoals())
+	return errors.Join(err, p.publish(o, err == nil), p.checkHeadlines(o.profile), p.checkQuietGoals(), p.checkPathGoals(), p.checkRateGoals())
 }
 
 // systemNames are in the order in which they take turns.
-var systemNames = []string{"pgha", "stock"}
+var systemNames = []string{"pgha", "stock", tunedSystem}
 
 // measure runs the pending tasks and returns their combined errors.
 func (p *progress) measure(ctx context.Context, o options) (err error) {
@@ -240,7 +253,7 @@ type task struct {
 	do          func(context.Context, *harness) (summary string, err error)
 }
 
-// pendingTasks returns the remaining tasks of a round: each fault and then the costs, alternating between systems.
+// pendingTasks returns the remaining tasks of a round: each fault, alternating between systems. The last round has all other rows.
 func (p *progress) pendingTasks(o options, round int) []task {
 	var tasks []task
 	for _, f := range o.scenarios {
@@ -249,6 +262,7 @@ func (p *progress) pendingTasks(o options, round int) []task {
 				continue
 			}
 			tasks = append(tasks, task{name, f.name, func(ctx context.Context, h *harness) (string, error) {
+				f.delay = faultDelay(name, round, o.runs)
 				r, err := h.measure(ctx, name, f)
 				if err != nil {
 					return "", err
@@ -258,21 +272,8 @@ func (p *progress) pendingTasks(o options, round int) []task {
 			}})
 		}
 	}
-	if o.costs && len(p.cost(o.systems[0], costMemory, onPrimary)) <= round {
-		tasks = append(tasks, task{"all", costRow, func(ctx context.Context, h *harness) (string, error) {
-			bySystem, err := h.measureCosts(ctx, o.systems)
-			if err != nil {
-				return "", err
-			}
-			var costs []Cost
-			for i, name := range o.systems {
-				costs = append(costs, o.label(name, bySystem[i])...)
-			}
-			return fmt.Sprintf("%d figures", len(costs)), p.addCosts(costs)
-		}})
-	}
-	tasks = append(tasks, p.pendingClientTasks(o, round)...)
 	if round == o.runs-1 { // last, since other tasks need default-size clusters
+		tasks = append(tasks, p.pendingClientTasks(o)...)
 		tasks = append(tasks, p.pendingQuietTasks(o)...)
 		tasks = append(tasks, p.pendingPathTasks(o)...)
 		tasks = append(tasks, p.pendingBusyTasks(o)...)

@@ -167,32 +167,39 @@ func (w *workload) awaitServed(ctx context.Context, anyNode bool) error {
 // errNotServed means that clients failed even before the fault.
 var errNotServed = errors.New("clients are not served without any fault")
 
+// applySettings gives the cluster a scenario's replication mode and profile, and waits until it is healthy.
+func (c *cluster) applySettings(ctx context.Context, f scenario) (primary string, err error) {
+	primary, err = c.awaitHealthy(ctx)
+	if err != nil {
+		return "", err
+	}
+	if c.async != f.async {
+		if err := c.setSynchronous(ctx, primary, !f.async); err != nil {
+			return "", err
+		}
+		c.async = f.async
+		if primary, err = c.awaitHealthy(ctx); err != nil {
+			return "", err
+		}
+	}
+	if !c.instant && !f.instant {
+		return primary, nil
+	}
+	if err := c.system.(*pghaSystem).setInstantProfile(ctx, primary, f.instant); err != nil {
+		return "", err
+	}
+	c.instant = f.instant
+	return c.awaitHealthy(ctx)
+}
+
 // measure injects a fault once and returns its effect on clients. A failure to recover is a result, not an error.
 func (c *cluster) measure(parent context.Context, f scenario) (Run, error) {
 	timeout := cmp.Or(c.runTimeout, waitTimeout)
 	ctx, cancel := context.WithTimeoutCause(parent, timeout, fmt.Errorf("not within %s", timeout))
 	defer cancel()
-	primary, err := c.awaitHealthy(ctx)
+	primary, err := c.applySettings(ctx, f)
 	if err != nil {
 		return Run{}, err
-	}
-	if c.async != f.async {
-		if err := c.setSynchronous(ctx, primary, !f.async); err != nil {
-			return Run{}, err
-		}
-		c.async = f.async
-		if primary, err = c.awaitHealthy(ctx); err != nil {
-			return Run{}, err
-		}
-	}
-	if c.instant || f.instant {
-		if err := c.system.(*pghaSystem).setInstantProfile(ctx, primary, f.instant); err != nil {
-			return Run{}, err
-		}
-		c.instant = f.instant
-		if primary, err = c.awaitHealthy(ctx); err != nil {
-			return Run{}, err
-		}
 	}
 	if f.setup != nil {
 		if err := f.setup(ctx, c, primary); err != nil {
@@ -217,6 +224,9 @@ func (c *cluster) measure(parent context.Context, f scenario) (Run, error) {
 		if err != nil {
 			return Run{}, err
 		}
+	}
+	if err := sleep(ctx, f.delay); err != nil {
+		return Run{}, err
 	}
 	injected := w.history.Now()
 	newPrimary, err := c.injectAndRecover(ctx, w, f, primary)

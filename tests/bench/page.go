@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"pgha/internal/base/fsx"
 )
@@ -83,9 +81,9 @@ type part struct{ name, text string }
 
 func (r results) parts() []part {
 	return []part{
-		{"build", r.environmentLines()}, {clientsRow, r.clientSection()}, {busyProfile, r.busySection()}, {"idle", r.outageSection()},
+		{"build", r.buildLine()}, {clientsRow, r.clientSection()}, {busyProfile, r.busySection()}, {idleCluster, r.outageSection()},
 		{pathRow, r.pathSection()}, {quietRow, r.quietSection()}, {costRow, r.costTable()},
-		{stressRow, r.stressTable()}, {scaleRow, r.scaleSection()},
+		{stressRow, r.stressTable()}, {scaleRow, r.scaleSection()}, {ratesRow, r.rateTable()},
 	}
 }
 
@@ -98,7 +96,7 @@ func (r results) fillPage(page []byte) ([]byte, error) {
 		if !hasBegin || !hasEnd {
 			return nil, fmt.Errorf("the page lacks the line %q or %q", strings.TrimSpace(begin), strings.TrimSpace(partEnd))
 		}
-		text := cmp.Or(strings.TrimSpace(p.text), "This part has not been measured.")
+		text := cmp.Or(strings.TrimSpace(p.text+r.otherBuildNotes(p.name)), "This part has not been measured.")
 		page = slices.Concat(before, []byte(begin+"\n"+text+"\n\n"+partEnd), after)
 	}
 	return page, nil
@@ -119,79 +117,24 @@ func (r results) outageSection() string {
 	return fmt.Sprintf("\n%s%s\n![Downtime in each run](benchmarks/outages.svg)\n%s", r.outageTable(), r.outageNotes(), r.phaseTable())
 }
 
-// environmentLines names every build and machine that contributed a figure.
-func (r results) environmentLines() (text string) {
-	var envs []string
-	add := func(date time.Time, env string) { envs = append(envs, date.Format("2006-01")+" with "+env) }
-	for _, item := range r.Runs {
-		add(item.Date, item.On)
-	}
-	for _, item := range r.Costs {
-		add(item.Date, item.On)
-	}
-	for _, item := range r.Stresses {
-		add(item.Date, item.On)
-	}
-	for _, item := range r.ScaleRuns {
-		add(item.Date, item.On)
-	}
-	for _, item := range r.ClientRuns {
-		add(item.Date, item.On)
-	}
-	for _, env := range mergeEnvironments(envs) {
-		text += fmt.Sprintf("\nMeasured in %s.\n", env)
-	}
-	return text
-}
-
-var pghaVersion = regexp.MustCompile(`with pgha (\S+)`)
-
-// stockEtcdVersion appears only if the stock system was measured too.
-var stockEtcdVersion = regexp.MustCompile(`, etcd-server [^,]+`)
-
-// mergeEnvironments merges descriptions that differ only in pgha's version or in whether the stock system was measured.
-func mergeEnvironments(envs []string) []string {
-	envs = slices.Compact(slices.Sorted(slices.Values(envs)))
-	versions := map[string][]string{}
-	for _, o := range envs {
-		if slices.ContainsFunc(envs, func(both string) bool { return both != o && stockEtcdVersion.ReplaceAllString(both, "") == o }) {
-			continue
-		}
-		var version []string
-		if m := pghaVersion.FindStringSubmatch(o); m != nil {
-			version, o = m[1:], strings.Replace(o, m[0], "with pgha %s", 1)
-		}
-		versions[o] = append(versions[o], version...)
-	}
-	var out []string
-	for o, v := range versions {
-		slices.Sort(v)
-		out = append(out, strings.Replace(o, "%s", strings.Join(slices.Compact(v), ", "), 1))
-	}
-	slices.Sort(out)
-	return out
-}
-
 // systemTitles are display names.
-var systemTitles = map[string]string{"pgha": "**pgha**", "stock": "packages"}
+var systemTitles = map[string]string{"pgha": "**pgha**", "stock": "packages", tunedSystem: "tuned packages"}
 
 // outageTable renders the effect of each fault on clients.
 func (r results) outageTable() string {
 	var b strings.Builder
 	b.WriteString("| scenario | system | runs | downtime | errors | data loss, split-brain |\n|---|---|--:|--:|--:|---|\n")
 	for _, f := range scenarios {
+		title := f.title
 		for _, system := range systemNames {
 			runs := r.runsFor(system, f.name)
 			if len(runs) == 0 {
 				continue
 			}
-			title := f.title
-			if system != systemNames[0] {
-				title = ""
-			}
 			fmt.Fprintf(&b, "| %s | %s | %d | %s | %s | %s |\n",
 				title, systemTitles[system], len(runs), gaps(runs).summary(" s", formatSeconds),
 				sampleOf(runs, func(r Run) int { return r.Errors }).summary("", formatInt), formatDamage(runs))
+			title = ""
 		}
 	}
 	return b.String()
@@ -207,6 +150,15 @@ func formatDamage(runs []Run) string {
 		out = append(out, "split-brain for "+splitBrain.summary(" s", formatSeconds))
 	}
 	return cmp.Or(strings.Join(out, ", "), "none")
+}
+
+// fastestPackages returns a row's runs of the packages, with the timers that did better.
+func (r results) fastestPackages(row string) []Run {
+	stock, tuned := r.runsFor("stock", row), r.runsFor(tunedSystem, row)
+	if len(stock) == 0 || len(tuned) > 0 && gaps(tuned).median() < gaps(stock).median() {
+		return tuned
+	}
+	return stock
 }
 
 // missedGoals lists the goals that the runs miss, including being slower than the stock system.
@@ -264,7 +216,7 @@ func (r results) outageNotes() string {
 		if len(runs) == 0 {
 			continue
 		}
-		if missed := f.missedGoals(runs, r.runsFor("stock", f.name)); len(missed) > 0 {
+		if missed := f.missedGoals(runs, r.fastestPackages(f.name)); len(missed) > 0 {
 			fmt.Fprintf(&b, "\n**Goal missed** (%s): %s.\n", f.title, strings.Join(missed, "; "))
 		}
 	}

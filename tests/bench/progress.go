@@ -40,7 +40,7 @@ func loadProgress(o options) (*progress, error) {
 	for _, r := range o.clients {
 		program = append(program, r.name...)
 	}
-	program = fmt.Append(program, o.costs, o.quiet, o.path, o.runs, o.scaleSteps, o.sizeGB, o.systems, os.Getenv("PROFILE"))
+	program = fmt.Append(program, o.quiet, o.path, o.runs, o.scaleSteps, o.sizeGB, o.systems, o.profile)
 	p := &progress{dir: filepath.Join(cacheDir, fmt.Sprintf("bench-%.6x", sha256.Sum256(program)))}
 	if err := os.MkdirAll(p.dir, 0o755); err != nil {
 		return nil, fmt.Errorf("make directory of progress: %w", err)
@@ -68,9 +68,9 @@ func (p *progress) addCosts(costs []Cost) error {
 func (p *progress) publish(o options, done bool) error {
 	fmt.Println(p.render())
 	switch {
-	case o.runs < minRuns && os.Getenv("ROWS") != quietRow: // one run of that row has several windows
+	case o.runs < minRuns:
 		logf("nothing is written for fewer than %d runs", minRuns)
-	case os.Getenv("PROFILE") != "":
+	case o.profile != "" && len(p.Runs)+len(p.Costs)+len(p.ScaleRuns)+len(p.ClientRuns) > 0: // only a Stress records its profile
 		logf("nothing is written with PROFILE: the page's rows say which profile they are of")
 	default:
 		if err := p.write(); err != nil {

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// quietRow selects the CPU time of idle hosts in ROWS.
+	// quietRow selects the CPU time and the other resources of idle hosts in ROWS.
 	quietRow = "quiet"
 	// costHostCPU is in percent of one core. Its subject is a host's role, or a program on the primary's host.
 	costHostCPU = "host_cpu_percent"
@@ -51,8 +51,8 @@ func (p *progress) pendingQuietTasks(o options) []task {
 	}}}
 }
 
-// measureQuiet measures the three clusters that the goals compare in the same windows. The packages then replace the baseline,
-// so that each cluster has two neighbours.
+// measureQuiet measures the three clusters that the goals compare in the same windows. The packages then replace two of
+// them, so that each cluster has two neighbours.
 func (h *harness) measureQuiet(ctx context.Context, o options) ([]Cost, error) {
 	root, err := os.Getwd()
 	if err = errors.Join(err, h.close()); err != nil {
@@ -61,14 +61,20 @@ func (h *harness) measureQuiet(ctx context.Context, o options) ([]Cost, error) {
 	if err := testbed.BuildRelease(ctx, root, baselineCommit, "pgha/api.Version="+baselineVersion, h.baselineBin()); err != nil {
 		return nil, err
 	}
-	costs, err := h.measureWindows(ctx, o, settleTime, quietWindow, "pgha", pooledSystem, baselineSystem)
-	if err != nil || !slices.Contains(o.systems, "stock") {
-		return costs, err
-	}
-	if err := h.drop(baselineSystem); err != nil {
+	setups, err := h.measureSetups(ctx, o)
+	if err != nil {
 		return nil, err
 	}
-	stock, err := h.measureWindows(ctx, o, stockQuietWindow/2, stockQuietWindow, "stock")
+	costs, err := h.measureWindows(ctx, o, settleTime, quietWindow, "pgha", pooledSystem, baselineSystem)
+	costs = append(costs, setups...)
+	packages := o.packageSystems()
+	if err != nil || len(packages) == 0 {
+		return costs, err
+	}
+	if err := h.dropOthers("pgha"); err != nil {
+		return nil, err
+	}
+	stock, err := h.measureWindows(ctx, o, stockQuietWindow/2, stockQuietWindow, packages...)
 	return append(costs, stock...), err
 }
 
@@ -85,7 +91,7 @@ func (h *harness) measureWindows(ctx context.Context, o options, settle, window 
 		primaries[name] = primary
 	}
 	var costs []Cost
-	last := map[string]cpuTimes{}
+	last, usages := map[string]cpuTimes{}, map[string][]usage{}
 	for _, wait := range append([]time.Duration{settle}, slices.Repeat([]time.Duration{window}, o.runs+1)...) {
 		if err := sleep(ctx, wait); err != nil {
 			return nil, err
@@ -99,6 +105,11 @@ func (h *harness) measureWindows(ctx context.Context, o options, settle, window 
 				costs = append(costs, o.label(name, now.costsSince(before))...)
 			}
 			last[name] = now
+			u, err := h.clusters[name].usage(primaries[name])
+			if err != nil {
+				return nil, err
+			}
+			usages[name] = append(usages[name], u)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
@@ -106,6 +117,9 @@ func (h *harness) measureWindows(ctx context.Context, o options, settle, window 
 	for _, name := range systems { // a broken cluster may be quiet too
 		if primary, err := h.clusters[name].awaitHealthy(ctx); primary != primaries[name] {
 			return nil, errors.Join(fmt.Errorf("%s did not stay healthy with the same primary", name), err)
+		}
+		if slices.Contains(systemNames, name) {
+			costs = append(costs, o.label(name, resourceCosts(usages[name]))...)
 		}
 	}
 	return costs, nil

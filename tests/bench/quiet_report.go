@@ -45,7 +45,7 @@ func (r results) quietSection() string {
 	var rows, goals strings.Builder
 	addRow := func(title, subject string) {
 		rows.WriteString("| " + title + " |")
-		for _, system := range []string{"pgha", pooledSystem, baselineSystem, "stock"} {
+		for _, system := range []string{"pgha", pooledSystem, baselineSystem, "stock", tunedSystem} {
 			rows.WriteString(" " + r.cost(system, costHostCPU, subject).summary("", formatShort) + " |")
 		}
 		rows.WriteString("\n")
@@ -63,6 +63,6 @@ func (r results) quietSection() string {
 		}
 		fmt.Fprintf(&goals, "| %s | %.2f | at most %.2f%s |\n", g.title, g.ratio(r), g.limit, verdict)
 	}
-	return table("| % of one core | pgha | with the pooler | pgha 0.4.0 | packages |\n|---|--:|--:|--:|--:|", rows.String()) +
+	return table("| % of one core | pgha | with the pooler | pgha 0.4.0 | packages | tuned packages |\n|---|--:|--:|--:|--:|--:|", rows.String()) +
 		table("| the primary's host | ratio | goal |\n|---|--:|---|", goals.String())
 }

@@ -2,8 +2,10 @@ package main
 
 import (
 	"bytes"
+	"flag"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,12 +18,30 @@ import (
 // fromRoot resolves a path relative to the module root.
 func fromRoot(file string) string { return filepath.Join("..", "..", file) }
 
-func TestPageMatchesResults(t *testing.T) {
-	r, err := loadResults("results")
+var update = flag.Bool("update", false, "write the page and the plot from the results")
+
+func TestPageWithoutResults(t *testing.T) {
+	page, err := os.ReadFile(fromRoot(pageFile))
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile(fromRoot(pageFile))
+	var r results
+	page, err = r.fillPage(page)
+	if n := bytes.Count(page, []byte("has not been measured")); err != nil || n != len(r.parts()) {
+		t.Errorf("%d of %d parts say that they have no results: %v", n, len(r.parts()), err)
+	}
+}
+
+func TestPageMatchesResults(t *testing.T) {
+	t.Chdir(fromRoot("."))
+	r, err := loadResults(resultsDir)
+	if err == nil && *update {
+		err = r.write()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	page, err := os.ReadFile(pageFile)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,12 +59,12 @@ func TestPageMatchesResults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := os.ReadFile(fromRoot(plotFile))
+	got, err := os.ReadFile(plotFile)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, svg) {
-		t.Errorf("%s is not what the results say: write it anew with make bench", plotFile)
+		t.Errorf("%s is not what the results say: write it anew with -update", plotFile)
 	}
 }
 
@@ -74,6 +94,8 @@ func TestGoals(t *testing.T) {
 		{moved, "there was a failover"},
 		{append(runsWithGaps("pgha", "partition", 3000), runsWithGaps("stock", "partition", 2000)...),
 			"**Goal missed** (network partition of the primary): the packages recover in 2.00 s"},
+		{slices.Concat(runsWithGaps("pgha", "switchover", 700), runsWithGaps("stock", "switchover", 5000),
+			runsWithGaps(tunedSystem, "switchover", 400)), "the packages recover in 0.40 s"},
 		{append(runsWithGaps("pgha", "witness-lost", 140), runsWithGaps("stock", "witness-lost", 90)...), ""},
 	} {
 		r := results{Runs: c.runs}

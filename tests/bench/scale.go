@@ -16,8 +16,8 @@ const scaleRow = "scale"
 
 const scaleFile = "scale.jsonl"
 
-// maxScaleRuns limits the runs per fault and step, to finish within half an hour.
-const maxScaleRuns = 2
+// maxScaleRuns limits the runs per fault and step.
+const maxScaleRuns = minRuns
 
 // ScaleRun is a run on a cluster that is scaled up in one dimension, stored as a line of the results.
 type ScaleRun struct {

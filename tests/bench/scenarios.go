@@ -15,7 +15,10 @@ import (
 	"pgha/tests/testbed"
 )
 
-// scenario is a fault that is injected into both systems. It is a row of the page.
+// idleCluster selects all scenarios in ROWS.
+const idleCluster = "idle"
+
+// scenario is a fault that is injected into each system. It is a row of the page.
 type scenario struct {
 	name, title string
 	// headline means that the README advertises the result. A missed goal then fails the benchmark.
@@ -37,6 +40,8 @@ type scenario struct {
 	pghaOnly bool
 	// setup prepares the cluster for the fault.
 	setup func(ctx context.Context, c *cluster, primary string) error
+	// delay postpones the fault of one run.
+	delay time.Duration
 	// minDuration is the minimum length of the fault, which then lasts until clients can write again.
 	minDuration time.Duration
 	// inject causes the fault, usually on the primary.

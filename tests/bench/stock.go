@@ -32,7 +32,7 @@ import (
 // The ports that the packages use.
 const etcdPort, patroniPort = 2379, 8008
 
-// Patroni and HAProxy configurations, based on Patroni's examples and their timers.
+// Patroni and HAProxy configurations, based on Patroni's examples.
 var (
 	//go:embed stock/patroni.yml
 	patroniYML string
@@ -48,6 +48,7 @@ type stockSystem struct {
 	signer *pki.CA
 	pool   *x509.CertPool
 	http   *http.Client
+	timers stockTimers
 
 	standby string // the replica's expected role
 }
@@ -55,12 +56,12 @@ type stockSystem struct {
 // syncStandby is the role of a replica that commits wait for.
 const syncStandby = "sync_standby"
 
-func newStock(ctx context.Context, dir string) (system, error) {
+func newStock(ctx context.Context, dir string, timers stockTimers) (system, error) {
 	l, err := lab.New(ctx, lab.Options{Dir: filepath.Join(dir, "hosts")})
 	if err != nil {
 		return nil, err
 	}
-	return &stockSystem{lab: l, dir: dir, standby: syncStandby,
+	return &stockSystem{lab: l, dir: dir, timers: timers, standby: syncStandby,
 		http: &http.Client{Transport: &http.Transport{DialContext: l.Dial, DisableKeepAlives: true}}}, nil
 }
 
@@ -117,7 +118,9 @@ func (s *stockSystem) configure(name string) error {
 		Name, Addr, Subnet, BinDir string
 		Etcd                       []string
 		Nodes                      map[string]string
-	}{Name: name, Addr: h.Addr().String(), Subnet: lab.Subnet().String(), BinDir: servers[0].BinDir, Nodes: map[string]string{}}
+		Timers                     stockTimers
+	}{Name: name, Addr: h.Addr().String(), Subnet: lab.Subnet().String(), BinDir: servers[0].BinDir,
+		Nodes: map[string]string{}, Timers: s.timers}
 	for _, n := range allHosts {
 		values.Etcd = append(values.Etcd, hostPort(s.lab.Host(n), etcdPort))
 	}

@@ -89,14 +89,10 @@ func (c *cluster) alarms(ctx context.Context) (Alarms, error) {
 	return a, nil
 }
 
-// measureStress runs a stress scenario after destroying other clusters, which would add load.
+// measureStress runs a stress scenario on the only cluster.
 func (h *harness) measureStress(ctx context.Context, name string, s stress) (Stress, error) {
-	for other := range h.clusters {
-		if other != name {
-			if err := h.drop(other); err != nil {
-				return Stress{}, err
-			}
-		}
+	if err := h.dropOthers(name); err != nil {
+		return Stress{}, err
 	}
 	c, err := h.cluster(ctx, name)
 	if err != nil {
@@ -122,6 +118,9 @@ func (h *harness) measureStress(ctx context.Context, name string, s stress) (Str
 func (p *progress) pendingStressTasks(o options) []task {
 	var tasks []task
 	for _, profile := range profiles {
+		if o.profile != "" && profile != o.profile {
+			continue
+		}
 		name := stressPrefix + profile
 		for _, s := range o.stresses {
 			if p.stressResult(name, s.name) != nil {

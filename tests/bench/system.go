@@ -18,7 +18,7 @@ import (
 	"pgha/tests/testbed"
 )
 
-// Ports are the same in both systems.
+// Ports are the same in all systems.
 const (
 	postgresPort, readWritePort = 5442, 5432
 )

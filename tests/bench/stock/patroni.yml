@@ -1,4 +1,4 @@
-# /usr/share/doc/patroni/examples/postgres0.yml with this cluster's addresses, with
+# /usr/share/doc/patroni/examples/postgres0.yml with this cluster's addresses and timers, with
 # synchronous replication and TLS for clients, which pgha has too.
 scope: stock
 name: {{.Name}}
@@ -15,9 +15,10 @@ etcd3:
 
 bootstrap:
   dcs:
-    ttl: 30
-    loop_wait: 10
-    retry_timeout: 10
+    ttl: {{.Timers.TTL}}
+    loop_wait: {{.Timers.LoopWait}}
+    retry_timeout: {{.Timers.RetryTimeout}}
+    primary_start_timeout: {{.Timers.PrimaryStartTimeout}}
     maximum_lag_on_failover: 1048576
     synchronous_mode: true
     postgresql:

@@ -1,0 +1,136 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pgha/internal/base/host"
+)
+
+// ratesRow is the busyRow that backs up, restores and verifies the database.
+const ratesRow = "rates"
+
+// Figures of ratesRow: the database's size in MB, divided by the seconds that an operation takes.
+const (
+	figureBackup, figurePlainBackup   = "backup_rate", "plain_backup_rate"
+	figureRestore, figurePlainRestore = "restore_rate", "plain_restore_rate"
+	figureVerify, figurePlainVerify   = "verify_rate", "plain_verify_rate"
+)
+
+// measureRates runs each operation with pgha and with PostgreSQL's own programs.
+func (c *cluster) measureRates(ctx context.Context, primary string) (figures, error) {
+	size, err := c.queryNumber(ctx, primary, databaseSizeSQL)
+	if err != nil {
+		return nil, err
+	}
+	pgha := func(args ...string) func() error {
+		return func() error {
+			_, err := c.system.(*pghaSystem).Pgha(ctx, primary, args...)
+			return err
+		}
+	}
+	backup, restored := c.baseBackupDir(), c.baseBackupDir()+"-restored"
+	f := figures{}
+	for _, step := range []struct {
+		figure string // empty if the step is not timed
+		do     func() error
+	}{
+		// Otherwise only the first of the two backups pays for a checkpoint.
+		{"", func() error { return c.writeToBothDisks(ctx, primary, "CHECKPOINT") }},
+		{figureBackup, pgha("backup", "now", "--full")},
+		{figurePlainBackup, func() error {
+			_, _, err := baseBackup(ctx, c, primary)
+			return err
+		}},
+		{figureRestore, pgha("restore", "--to", "latest", "--beside", "--yes")},
+		{"", pgha("restore", "drop")},
+		{figurePlainRestore, func() error { return c.restoreCopy(ctx, backup, restored) }},
+		{figureVerify, pgha("doctor", "--data")},
+		// pgha reads both nodes at once, and they share this machine's disk. So pg_checksums reads two copies too.
+		{"", func() error { return c.recoverCopy(ctx, backup) }},
+		{figurePlainVerify, func() error { return c.verifyCopies(ctx, backup, restored) }},
+	} {
+		if step.figure != "" {
+			if err := c.emptyPageCache(ctx); err != nil {
+				return nil, err
+			}
+		}
+		start := time.Now()
+		if err := step.do(); err != nil {
+			return nil, err
+		}
+		if step.figure != "" {
+			f[step.figure] = size / mega / time.Since(start).Seconds()
+		}
+	}
+	return f, errors.Join(os.RemoveAll(backup), os.RemoveAll(restored))
+}
+
+func evict(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
+
+// emptyPageCache makes the next operation read the database and its backups from the disk, as it would if they were large.
+func (c *cluster) emptyPageCache(ctx context.Context) error {
+	syscall.Sync()
+	for _, h := range dataHosts {
+		if err := c.forEachDataFile(ctx, h, evict); err != nil {
+			return err
+		}
+	}
+	return filepath.WalkDir(c.repoDir(), func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.Type().IsRegular() {
+			err = evictPath(path)
+		}
+		if errors.Is(err, fs.ErrNotExist) { // WAL archiving renames its files
+			return nil
+		}
+		return err
+	})
+}
+
+func evictPath(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(evict(f), f.Close())
+}
+
+// runServerProgram runs one of PostgreSQL's programs on the witness, where it cannot be mistaken for a part of the cluster's server.
+func (c *cluster) runServerProgram(ctx context.Context, program string, args ...string) error {
+	servers, err := host.PostgresBinDirs()
+	if err != nil || len(servers) == 0 {
+		return errors.Join(errNoPostgres, err)
+	}
+	_, err = c.hosts().Host(witness).RunAs(ctx, "postgres", filepath.Join(servers[0].BinDir, program), args...)
+	return err
+}
+
+func (c *cluster) restoreCopy(ctx context.Context, from, to string) error {
+	if _, err := c.hosts().Host(witness).RunAs(ctx, "postgres", "cp", "--archive", "--reflink=never", from, to); err != nil {
+		return err
+	}
+	return c.recoverCopy(ctx, to)
+}
+
+// recoverCopy syncs a base backup, replays its WAL with PostgreSQL's default settings, and shuts down.
+func (c *cluster) recoverCopy(ctx context.Context, dir string) error {
+	return c.runServerProgram(ctx, "postgres", "--single", "-D", dir, "-c", "config_file="+os.DevNull, "postgres")
+}
+
+func (c *cluster) verifyCopies(ctx context.Context, dirs ...string) error {
+	errs := make([]error, len(dirs))
+	var all sync.WaitGroup
+	for i, dir := range dirs {
+		all.Go(func() { errs[i] = c.runServerProgram(ctx, "pg_checksums", "--check", dir) })
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}

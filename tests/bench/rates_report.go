@@ -1,0 +1,64 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// rateComparison is a line of the table of rates.
+type rateComparison struct {
+	title, figure           string
+	plainTitle, plainFigure string
+	limit                   float64 // of timeRatio, or 0
+}
+
+var rateComparisons = []rateComparison{
+	{"`pgha backup now --full`", figureBackup, "`pg_basebackup`", figurePlainBackup, 1.2},
+	{"`pgha restore --to latest --beside`", figureRestore, "`cp` and recovery", figurePlainRestore, 0},
+	{"`pgha doctor --data`", figureVerify, "`pg_checksums`", figurePlainVerify, 1.5},
+}
+
+func (r results) rates(figure string) sample { return r.cost("pgha", figure, ratesRow) }
+
+// timeRatio is pgha's time ÷ the reference's, or 0 if they were not measured.
+func (c rateComparison) timeRatio(r results) float64 {
+	if len(r.rates(c.figure)) == 0 {
+		return 0
+	}
+	return r.rates(c.plainFigure).median() / r.rates(c.figure).median()
+}
+
+func (c rateComparison) missesGoal(r results) bool { return c.limit > 0 && c.timeRatio(r) > c.limit }
+
+// checkRateGoals returns an error that lists the missed goals of ROWS=rates.
+func (r results) checkRateGoals() error {
+	var missed []error
+	for _, c := range rateComparisons {
+		if c.missesGoal(r) {
+			missed = append(missed, fmt.Errorf("%s has missed its goal: it takes %.2f times as long as %s, above %g",
+				c.title, c.timeRatio(r), c.plainTitle, c.limit))
+		}
+	}
+	return errors.Join(missed...)
+}
+
+func (r results) rateTable() string {
+	var b strings.Builder
+	for _, c := range rateComparisons {
+		rates := r.rates(c.figure)
+		if len(rates) == 0 {
+			continue
+		}
+		goal := "–"
+		if c.limit > 0 {
+			goal = fmt.Sprint("at most ", c.limit)
+		}
+		if c.missesGoal(r) {
+			goal += ": **missed**"
+		}
+		fmt.Fprintf(&b, "| %s | %d | %s | %s | %s | %.2f | %s |\n", c.title, len(rates), rates.summary(" MB/s", formatInt),
+			c.plainTitle, r.rates(c.plainFigure).summary(" MB/s", formatInt), c.timeRatio(r), goal)
+	}
+	return table("| command | runs | rate | reference | its rate | time, pgha ÷ reference | goal |\n|---|--:|--:|---|--:|--:|---|", b.String())
+}
