@@ -30,7 +30,7 @@ import (
 )
 
 // inspectRepository finds and reports the backup to restore, and checks that this host can restore it. Its only lasting change to the
-// host is to install pgBackRest.
+// host is to install pgBackRest, with the user postgres.
 func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) error {
 	if err := r.ensurePgBackRest(ctx); err != nil {
 		return err
@@ -117,21 +117,22 @@ func (r *restoreRun) listBackups(ctx context.Context, engine pgbackrest.Runner) 
 }
 
 // ensurePgBackRest installs pgBackRest if it is missing.
-func (s *Setup) ensurePgBackRest(ctx context.Context) error {
+func (r *restoreRun) ensurePgBackRest(ctx context.Context) error {
 	if _, err := os.Stat(pgbackrest.Program); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if s.DryRun {
+	if r.DryRun {
 		return errors.New("reading the backup repository requires pgBackRest: install the package pgbackrest, and repeat the command")
 	}
-	if err := s.Confirm("Reading the backup repository requires pgBackRest. Install it?"); err != nil {
+	if err := r.Confirm("Reading the backup repository requires pgBackRest. Install it?"); err != nil {
 		return err
 	}
-	s.Progress("installing pgbackrest")
-	if err := os.MkdirAll(s.Paths.Lib, 0o711); err != nil { // for the record of the package's disabled service
+	r.createRepositoryOwner(ctx)
+	r.Progress("installing pgbackrest")
+	if err := os.MkdirAll(r.Paths.Lib, 0o711); err != nil { // for the record of the package's disabled service
 		return fmt.Errorf("create state directory: %w", err)
 	}
-	return programs.EnsurePgBackRest(ctx, s.Paths, io.Discard)
+	return programs.EnsurePgBackRest(ctx, r.Paths, io.Discard)
 }
 
 // describeBackup describes the cluster and the recovery target, as lines of progress output.
