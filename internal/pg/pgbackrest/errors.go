@@ -94,7 +94,7 @@ var errorRules = []errorRule{
 	{0, re(`unable to create symlink '([^\n']*/latest)'[^\n]*(not supported|not permitted|not implemented)`),
 		"the file system does not support the symbolic link $1: name an SMB share by its mount point, or mount it with mfsymlinks"},
 	{0, re(`unable to ([^\n':]*'/[^\n]*?): \[13\] Permission denied`),
-		"the user postgres is not permitted to $1: correct the owner or mode of that path and its directory"},
+		"the user postgres is not permitted to $1: correct the owner or mode of that path and its directory; " + msgSharedDirectory},
 	{0, re(`Permission denied`), "the user postgres may not write to the directory: make that user its owner"},
 	{0, re(`Read-only file system`), "the directory is read-only: check that it is mounted read-write, and is below /mnt, /srv, " +
 		"/media or /var/backups or listed in sandbox.writable in /etc/pgha/pgha.yml"},
@@ -116,6 +116,10 @@ var errorRules = []errorRule{
 	{68, nil, "PostgreSQL does not archive its WAL: see archive_mode and archive_command in pgha config"},
 	{82, nil, "WAL does not arrive in the repository: see PostgreSQL's log for the cause"},
 }
+
+// msgSharedDirectory follows advice to change a repository's owner, which would lock out the hosts that can use it now.
+const msgSharedDirectory = "but if another host can use that directory, keep the owner, and give postgres the same UID as there " +
+	"(pgha help backups)"
 
 const msgWrongPassphrase = "this passphrase does not open the repository: use its original passphrase, or choose another path"
 

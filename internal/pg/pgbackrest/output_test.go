@@ -43,6 +43,7 @@ func TestErrorMessages(t *testing.T) {
 		{56, "ERROR: [056]: unable to find primary cluster - cannot proceed", "not a primary"},
 		{27, "ERROR: [027]: no database found", "does not answer"},
 		{68, "ERROR: [068]: archive_command 'false' must contain pgbackrest", "archive_command"},
+		{53, "ERROR: [053]: unable to list file info for path '/srv/store/id': [13] Permission denied", "the same UID"},
 		{47, "ERROR: [047]: unable to create path '/usr/nope': [13] Permission denied", "not permitted to create path '/usr/nope'"},
 		{41, "ERROR: [041]: raised from local-1 protocol: unable to open file '/data/a' for read: [13] Permission denied", "'/data/a' for read"},
 		{41, "ERROR: [041]: unable to create symlink '/s/latest' to '1F': [95] Operation not supported", "mfsymlinks"},

@@ -104,9 +104,12 @@ func decideRepository(o *Observation, f *Facts) verdict {
 		return verdict{}
 	}
 	if match := deniedPath.FindStringSubmatch(f.Store.Problem); match != nil {
-		return warn("cannot read the backups: "+f.Store.Problem,
-			"on each data node where postgres does not own this path: chown -h postgres: "+sqladmin.QuoteShell(match[1])+
-				"; the directories above it must admit postgres too")
+		remedy := "on each data node where postgres does not own this path: chown -h postgres: " + sqladmin.QuoteShell(match[1]) +
+			"; the directories above it must admit postgres too"
+		if b := o.backups(); b != nil && strings.HasPrefix(b.Store, "file:") {
+			remedy = "if id -u postgres differs between the data nodes, make it equal (pgha help backups); otherwise, " + remedy
+		}
+		return warn("cannot read the backups: "+f.Store.Problem, remedy)
 	}
 	if b := o.backups(); b != nil && b.Store == "" {
 		return warn("cannot read the backups on the data nodes' own disks: "+f.Store.Problem,

@@ -53,6 +53,9 @@ var backupCases = []checkCase{
 	{checkRepository, "a file of root", withBackups(func(b *api.Backups, _, n2 *Facts) {
 		b.Store, n2.Store.Problem = "", "the user postgres is not permitted to open file '/a b/archive.info' for read: correct the owner"
 	}), Warning, "not permitted", "chown -h postgres: '/a b/archive.info'"},
+	{checkRepository, "another UID on a share", withBackups(func(b *api.Backups, _, n2 *Facts) {
+		b.Store, n2.Store.Problem = "file:///srv/store", "the user postgres is not permitted to open file '/srv/store/a' for read"
+	}), Warning, "not permitted", "if id -u postgres differs"},
 	{"backup-gaps", "one", withBackups(func(b *api.Backups, _, _ *Facts) { b.Gaps = []string{"a to b"} }),
 		Warning, "a to b", "pgha backup now --full"},
 	{"backup-gaps", "none", withBackups(func(*api.Backups, *Facts, *Facts) {}), OK, "", ""},
