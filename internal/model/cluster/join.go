@@ -233,7 +233,7 @@ func decideJoin(f joinFacts, req JoinRequest, csrHash string) (joinAction, error
 		}
 		if m.Name == req.Name {
 			return joinRefused, newError(CodeNameTaken, "the cluster has a member %s already (%s, %s, since %s): "+
-				"choose another name; or run pgha leave on that node, or pgha member replace %s if it is permanently lost",
+				"choose another name with --name; or run pgha leave on that node, or pgha member replace %s if it is permanently lost",
 				m.Name, m.Addr, string(m.State), formatTime(m.JoinedAt), m.Name)
 		}
 		if m.Addr == req.Addr {
