@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -51,6 +52,26 @@ func SwitchoverPlan(from, to string) Plan {
 		},
 		Clients: switchoverClientImpact,
 	}
+}
+
+// SwitchoverPlan returns the plan for a switchover from the current primary.
+func (s Status) SwitchoverPlan(to string) Plan {
+	p := SwitchoverPlan(s.Leader, to)
+	p.Clients = cmp.Or(DescribePooledSwitchover(s.Pooler, len(s.Floating) > 0), p.Clients)
+	return p
+}
+
+// DescribePooledSwitchover returns a switchover's effect on clients with transaction pooling, and otherwise "".
+func DescribePooledSwitchover(pooler string, hasFloating bool) string {
+	if pooler != "transaction" {
+		return ""
+	}
+	kept := "Pooled sessions"
+	if hasFloating {
+		kept = "Pooled sessions through a node's own address"
+	}
+	return "Open transactions have a few seconds to finish. " + kept + " stay connected and wait for about a second. " +
+		"Other sessions are closed, and their clients must reconnect."
 }
 
 // ReloadPlan returns the plan for a configuration reload on node, or on all data nodes if node is empty.

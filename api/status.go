@@ -83,6 +83,9 @@ type Status struct {
 	Conditions Conditions `json:"conditions,omitzero"`
 	// Floating has an entry for each address of the setting floating.
 	Floating []Floating `json:"floating,omitempty"`
+	// Bypass and Pooler are the settings of these names.
+	Bypass bool   `json:"bypass,omitempty"`
+	Pooler string `json:"pooler,omitempty"`
 	// Backups is nil if the cluster never had backups.
 	Backups *Backups `json:"backups,omitempty"`
 	// Restoring is set during an in-place restore.

@@ -14,6 +14,7 @@
   });
   const homeName = document.querySelector(".seen")?.textContent.match(/^seen by ([^,]+)/)?.[1] || "This node";
   let lastResponseAt = new Date(); // when this page's own node last answered
+  let shownAt = Date.now(); // when any node last answered
   let probing = false;
   let shownNode = homeName; // the node whose view is displayed
 
@@ -67,6 +68,16 @@
     for (const name of ["data-pass", "data-members"]) body.setAttribute(name, main.getAttribute(name)); // keep the home node's values
     sync(main, body);
     moveRing(main);
+    shownAt = Date.now();
+  }
+
+  // markStale withdraws the page's answers until the next call of show.
+  function markStale() {
+    main.classList.add("old");
+    const stale = main.querySelector(".stale");
+    if (!stale) return;
+    document.title = stale.querySelector("h1").textContent;
+    document.querySelector("link[rel=icon]").href = stale.dataset.icon;
   }
 
   async function fetchPage(url, options, cancel) {
@@ -98,6 +109,7 @@
 
   // showBanner reports since when the home node has been unreachable, and links to other members.
   function showBanner(from) {
+    if (!from) markStale();
     const since = lastResponseAt.toLocaleTimeString([], { hour12: false });
     const parts = [document.createElement("b"), ""];
     parts[0].textContent = `${homeName} has not answered since ${since}. `;
@@ -113,14 +125,12 @@
     banner.dataset.key = key;
     banner.replaceChildren(...parts, ...links);
     banner.hidden = false;
-    main.classList.toggle("old", !from); // stale data must not look healthy
   }
 
   function showHome(text) {
     lastResponseAt = new Date();
     shownNode = homeName;
     banner.hidden = true;
-    main.classList.remove("old");
     delete banner.dataset.key;
     show(text);
   }
@@ -130,7 +140,9 @@
       try {
         showHome(await fetchHome());
         return;
-      } catch { /* unreachable: try the other members */ }
+      } catch {
+        markStale(); // the other members may take long to answer
+      }
     } else if (!probing) { // probe the unreachable node in the background
       probing = true;
       fetchHome().then(showHome, () => {}).finally(() => { probing = false; });
@@ -162,6 +174,8 @@
   const steps = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10000, 20000, 50000, 100000];
   // Whole-number axis steps, so that no two ticks round to the same label.
   const axisSteps = { count: { incrs: steps }, bytes: { incrs: Array.from({ length: 50 }, (_, i) => 2 ** i) } };
+  // The least height of each axis, so that a negligible value looks small.
+  const axisMinimum = { rate: 1, count: 4, ms: 10, bytes: 2 ** 20 };
   let hour = null; // the latest history response
 
   // Parts are stacked by painting their running sums over each other, the total first.
@@ -196,7 +210,7 @@
     const u = new uPlot({
       width: container.clientWidth, height: container.clientHeight, padding: [8, 4, 0, 0], legend: { show: false },
       cursor: { y: false, points: { size: 7 }, sync: { key: "hour" }, drag: { x: false, y: false } },
-      scales: { y: { range: (_, low, high) => [0, high > 0 ? high * 1.15 : 1] } },
+      scales: { y: { range: (_, low, high) => [0, Math.max(high * 1.15, axisMinimum[chart.unit])] } },
       axes: [
         { ...axis, size: 24, space: 70, grid: { show: false }, values: (_, all) => all.map((at) => clock(at, all.length > 1 && all[1] - all[0] < 60)) },
         { ...axis, size: 52, space: 32, grid: { stroke: colour("edge"), width: 1 }, ...axisSteps[chart.unit], values: (_, all) => all.map(format) },
@@ -267,6 +281,7 @@
       await new Promise((done) => setTimeout(done, Math.max(interval * 1000 - elapsed, 250)));
       if (document.hidden) await new Promise((done) => document.addEventListener("visibilitychange", done, { once: true }));
       const startedAt = Date.now();
+      if (startedAt - shownAt > pageTimeout) markStale(); // the tab was hidden, or the device slept
       await poll();
       elapsed = Date.now() - startedAt;
     }

@@ -34,12 +34,13 @@ func (r *testRig) testWebPage(t *testing.T, w *testbed.Writer) {
 	login("guess")
 	b.awaitText(".refusal", "Wrong user or password")
 	login(password)
-	b.awaitText("h1", "Healthy")
-	b.awaitText(".facts", from+" accepts writes")
+	b.awaitText(".verdict", "Healthy")
+	b.awaitText(".writes", from+" accepts writes")
 	b.do(chromedp.WaitVisible(chromedp.CSS(".plot canvas")))
 	if hosts := b.requestedHosts(); !slices.Equal(hosts, []string{r.Addr(from) + ":8432"}) {
 		t.Errorf("the page has asked %v", hosts)
 	}
+	b.awaitText(".todo", "Nothing.")
 	b.checkLayouts("healthy")
 	r.checkWaitChart(t, b)
 
@@ -57,29 +58,30 @@ func (r *testRig) testWebPage(t *testing.T, w *testbed.Writer) {
 	b.awaitText("main", "Done.")
 	b.saveScreenshot("done")
 	b.click("Back to overview")
-	b.awaitText(".facts", to+" accepts writes")
+	b.awaitText(".writes", to+" accepts writes")
 	r.awaitEvent(t, "witness", api.EventOperation, "", "switchover is done")
 	r.AwaitCommit(t, w)
 
 	// Open the primary's page, then power off its host.
 	b.open(pageURL(to))
 	login(password)
-	b.awaitText("h1", "Healthy")
+	b.awaitText(".verdict", "Healthy")
 	if err := r.PowerOff(to); err != nil {
 		t.Fatal(err)
 	}
 	b.awaitText("#away", to+" has not answered since")
 	b.checkLayouts("failing")
-	b.awaitText(".facts", from+" accepts writes")
-	b.awaitText("h1", "Degraded")
+	b.awaitText(".writes", from+" accepts writes")
+	b.awaitText(".verdict", "Degraded")
 	b.awaitText(".todo", "bring back "+to)
+	b.do(chromedp.WaitVisible(chromedp.CSS(".writes.yes")))
 	b.checkLayouts("degraded")
 	r.AwaitCommit(t, w)
 	if err := r.PowerOn(t.Context(), to); err != nil {
 		t.Fatal(err)
 	}
 	b.awaitText(".seen", "seen by "+to+",")
-	b.awaitText("h1", "Healthy")
+	b.awaitText(".verdict", "Healthy")
 	if !runAction(b, chromedp.Evaluate[bool](`document.getElementById("away").hidden`)) {
 		t.Error("the page still says that its node does not answer")
 	}

@@ -4,8 +4,10 @@ package operations
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,12 +16,14 @@ import (
 	"pgha/api"
 	"pgha/tests/clustertest"
 	"pgha/tests/testbed"
+	"pgha/tests/wait"
 )
 
 // chartFillTime is how long the client writes before and after the failover, so that the charts have several samples.
 const chartFillTime = 30 * time.Second
 
 // TestFailoverScreenshot saves the web page after a power cut of the primary to PGHA_FAILOVER_IMAGE, for make screenshot.
+// It then checks the page's answers while the nodes fail one by one.
 func TestFailoverScreenshot(t *testing.T) {
 	r := &testRig{Cluster: clustertest.New(t, bin)}
 	r.MustRun(t, "n1", "backup", "on", "--yes", "--at", clustertest.DistantBackupTime())
@@ -40,16 +44,60 @@ func TestFailoverScreenshot(t *testing.T) {
 	var link api.PageLink
 	clustertest.Decode(t, r.MustRun(t, to, "page", "--json"), &link)
 	b.open(link.URL)
-	for _, selector := range []string{".state.degraded", ".failovers > li", ".plot canvas"} {
+	for _, selector := range []string{".state.critical", ".failovers > li", ".plot canvas"} {
 		b.do(chromedp.WaitVisible(chromedp.CSS(selector)))
 	}
+	b.awaitAnswers("failover", "Clients can write", "bring back "+from)
 	// Crop the page above the node details and events.
 	height := runAction(b, chromedp.Evaluate[int64](`Math.floor(document.getElementById("h-nodes").closest("section").offsetTop)`))
-	b.do(chromedp.EmulateViewport(1240, height))
+	b.do(chromedp.EmulateViewport(1280, height))
 	b.open("https://" + r.Addr(to) + ":8432/") // draws the charts at the final size
 	b.do(chromedp.WaitVisible(chromedp.CSS(".plot canvas")))
 	path := cmp.Or(os.Getenv("PGHA_FAILOVER_IMAGE"), filepath.Join(t.ArtifactDir(), "failover.png"))
 	clustertest.Must(t, os.WriteFile(path, runAction(b, chromedp.CaptureScreenshot()), 0o644))
+
+	clustertest.Must(t, r.PowerOn(t.Context(), from))
+	r.checkAnswersDuringOutage(t, b, to)
+}
+
+// checkAnswersDuringOutage needs the primary's page to be open.
+func (r *testRig) checkAnswersDuringOutage(t *testing.T, b *browser, primary string) {
+	replica := clustertest.OtherDataNode(primary)
+	r.AwaitHealthy(t)
+	password := strings.TrimSpace(r.MustRun(t, primary, "admin-password"))
+	r.MustRun(t, primary, "config", "set", "--yes", "strict=on")
+	b.awaitAnswers("strict", "Clients can write", "Nothing.")
+
+	b.open("https://" + r.Addr("witness") + ":8432/")
+	b.do(chromedp.SetValue(chromedp.CSS("#password"), password))
+	b.click("Log in")
+	b.do(chromedp.WaitVisible(chromedp.CSS(".writes.yes")))
+	clustertest.Must(t, r.PowerOff(replica))
+	b.awaitAnswers("commits-wait", "Clients cannot write", "bring back "+replica)
+	clustertest.Must(t, r.PowerOff(primary))
+	b.awaitAnswers("no-quorum", "Unknown whether clients can write", "quorum")
+	clustertest.Must(t, r.PowerOff("witness"))
+	b.awaitAnswers("stale", "Unknown whether clients can write", "out of date")
+}
+
+// answersAreVisible is a script that looks for a heading and a first remedy that need no scrolling.
+const answersAreVisible = `(() => {
+	const first = (selector) => [...document.querySelectorAll(selector)].find((e) => e.checkVisibility());
+	const remedy = first(".todo li");
+	return first("h1").innerText === %q && remedy.innerText.includes(%q) &&
+		remedy.getBoundingClientRect().bottom < innerHeight && document.documentElement.scrollWidth <= innerWidth;
+})()`
+
+// awaitAnswers waits for the page's two answers on a phone, and then on a desktop.
+func (b *browser) awaitAnswers(name, heading, remedy string) {
+	b.t.Helper()
+	script := fmt.Sprintf(answersAreVisible, heading, remedy)
+	for _, width := range []int64{390, 1280} {
+		b.do(chromedp.EmulateViewport(width, 660))
+		label := fmt.Sprintf("%s-%d", name, width)
+		wait.Until(b.t, "the answers of the page "+label, func() bool { return runAction(b, chromedp.Evaluate[bool](script)) })
+		b.saveScreenshot(label)
+	}
 }
 
 // fillCharts waits until the client has kept committing for chartFillTime.

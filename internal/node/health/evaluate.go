@@ -117,8 +117,9 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	return withEndpoints(s, w)
 }
 
-// withEndpoints adds the addresses for clients.
+// withEndpoints adds the addresses for clients, and the settings that decide their route.
 func withEndpoints(s api.Status, w node.World) api.Status {
+	s.Bypass, s.Pooler = w.Settings.Bypass, w.Settings.Pooler
 	for _, m := range w.Members {
 		if m.Role == cluster.RoleData {
 			s.ReadWrite = append(s.ReadWrite, netip.AddrPortFrom(m.Addr, m.Ports.ReadWrite).String())

@@ -51,15 +51,7 @@ func planSwitchover(ctx context.Context, n *node.Node, req api.SwitchoverRequest
 
 // describePooledClients returns a switchover's effect on clients with transaction pooling, and otherwise "".
 func describePooledClients(s cluster.Settings) string {
-	if s.Pooler != string(pgbouncer.Transaction) {
-		return ""
-	}
-	kept := "Pooled sessions"
-	if len(s.Floating) > 0 {
-		kept = "Pooled sessions through a node's own address"
-	}
-	return "Open transactions have a few seconds to finish. " + kept + " stay connected and wait for about a second. " +
-		"Other sessions are closed, and their clients must reconnect."
+	return api.DescribePooledSwitchover(s.Pooler, len(s.Floating) > 0)
 }
 
 // warnings lists the harm that a switchover to a replica may do to clients. A missing slot is no reason to refuse: an idle

@@ -42,7 +42,7 @@ func promptSwitchover(s api.Status, selected string) (q *prompt, notice string) 
 	}).Name
 	return &prompt{
 		kind: string(api.OpSwitchover), command: "switchover " + target, request: api.SwitchoverRequest{Target: target}, leader: s.Leader,
-		plan: api.SwitchoverPlan(s.Leader, target),
+		plan: s.SwitchoverPlan(target),
 	}, ""
 }
 

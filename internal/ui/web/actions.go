@@ -46,7 +46,7 @@ func planAction(action string, s api.Status) (p actionPlan, ok bool) {
 	p = actionPlan{Action: action, Seen: s.Leader}
 	switch action {
 	case "switchover":
-		p.Plan = api.SwitchoverPlan(s.Leader, "The new primary")
+		p.Plan = s.SwitchoverPlan("The new primary")
 		p.Title, p.Button, p.Command = "Switch over", "Switch over", "pgha switchover"
 		p.Ask, p.Nodes = "New primary", targets
 		if s.Leader == "" {

@@ -2,6 +2,7 @@ package web
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,7 +32,12 @@ type card struct {
 	Mark                string // short status badge
 	Small               bool   // a witness: a single row
 	Rows                []row
-	Path                string // SVG path from HAProxy to PostgreSQL, on the primary
+	Path                string // SVG path of a write through the rows, on the primary
+}
+
+// rowY returns the vertical center of the first row with one of the icons.
+func (c card) rowY(icons ...string) int {
+	return c.Rows[slices.IndexFunc(c.Rows, func(r row) bool { return slices.Contains(icons, r.Icon) })].Y
 }
 
 // row represents a component of a node.
@@ -52,7 +58,7 @@ type line struct {
 const (
 	firstRowY      = 72 // from a card's top to the center of its first row
 	rowHeight      = 46
-	cardHeight     = firstRowY + 3*rowHeight + 30
+	lastRowMargin  = 30 // from the center of a card's last row to its bottom
 	maxCardNameLen = 20 // in characters
 )
 
@@ -70,7 +76,8 @@ func buildDiagram(s api.Status, wide bool) diagram {
 			data = append(data, m)
 		}
 	}
-	boxes := layoutCards(len(data), len(witnesses), wide)
+	lastRowY := firstRowY + len(writePathRows(s, api.MemberStatus{}))*rowHeight
+	boxes := layoutCards(len(data), len(witnesses), lastRowY+lastRowMargin, wide)
 	for i, m := range append(data, witnesses...) {
 		c := buildCard(s, m, boxes[i])
 		if m.Name == s.Leader && s.Leader != "" {
@@ -87,7 +94,7 @@ func buildDiagram(s api.Status, wide bool) diagram {
 }
 
 // layoutCards returns the boxes of the data nodes, then of the witnesses.
-func layoutCards(data, witnesses int, wide bool) []box {
+func layoutCards(data, witnesses, cardHeight int, wide bool) []box {
 	const witnessHeight = 48
 	var out []box
 	if !wide {
@@ -118,7 +125,7 @@ func layoutCards(data, witnesses int, wide bool) []box {
 	}
 	y := top + cardHeight + 40
 	if data == 2 && witnesses == 1 { // between the data nodes, level with their etcd rows
-		y = top + firstRowY + 3*rowHeight - witnessHeight/2
+		y = top + cardHeight - lastRowMargin - witnessHeight/2
 	}
 	const witnessWidth = 220
 	x = (width - witnesses*witnessWidth - max(witnesses-1, 0)*30) / 2
@@ -156,21 +163,12 @@ func buildCard(s api.Status, m api.MemberStatus, bounds box) card {
 		c.Rows = []row{vote}
 		return c
 	}
-	proxy := row{Icon: "proxy", Title: "HAProxy", Value: "routing clients", Tone: "good"}
-	for _, child := range m.Children {
-		if child.Name == "haproxy" && child.State != "running" {
-			proxy.Value, proxy.Tone = truncate(child.State, 18), "bad"
-		}
-	}
-	if !m.Reachable {
-		proxy.Value, proxy.Tone = "unknown", "idle"
-	}
-	c.Rows = []row{proxy, gateRow(s, m), postgresRow(m), vote}
+	c.Rows = append(writePathRows(s, m), vote)
 	for i := range c.Rows {
 		c.Rows[i].Y = bounds.Y + firstRowY + i*rowHeight
 	}
 	if m.Name == s.Leader && m.Reachable {
-		c.Path = fmt.Sprintf("M%d %dV%d", bounds.X+30, c.Rows[0].Y, c.Rows[2].Y)
+		c.Path = fmt.Sprintf("M%d %dV%d", bounds.X+30, c.Rows[0].Y, c.rowY("postgres"))
 	}
 	return c
 }
@@ -187,45 +185,6 @@ func voteText(m api.MemberStatus) string {
 		return "learner"
 	}
 	return "not a member"
-}
-
-// gateRow shows whether the node's gate admits writes.
-func gateRow(s api.Status, m api.MemberStatus) row {
-	r := row{Icon: "shut", Title: "Fencing", Value: "writes blocked", Tone: "idle"}
-	g := s.Gate
-	switch {
-	case g == nil:
-		r.Value = "unknown"
-	case g.Owner != m.Name:
-	case g.Unknown:
-		r.Value, r.Tone = "lease expiring", "bad"
-	case g.Open:
-		r.Icon, r.Value, r.Tone = "open", "holds write lease", "good"
-	default:
-		r.Value, r.Tone = "fenced", "bad"
-	}
-	return r
-}
-
-func postgresRow(m api.MemberStatus) row {
-	r := row{Icon: "postgres", Title: "PostgreSQL", Tone: "good"}
-	switch {
-	case m.Postgres == "primary":
-		r.Value, r.Tone = "primary", "lead"
-	case !m.Reachable:
-		r.Value, r.Tone = "unknown", "idle"
-	case m.Postgres == "replica" && m.Sync:
-		r.Value = "replica, in sync"
-	case m.Postgres == "replica" && m.Remote:
-		r.Value = "replica, remote"
-	case m.Postgres == "replica":
-		r.Value, r.Tone = "replica", "warn"
-	case m.State != "":
-		r.Value, r.Tone = truncate(m.State, 18), "bad"
-	default:
-		r.Value, r.Tone = "not running", "bad"
-	}
-	return r
 }
 
 // buildLines returns the client, replication and etcd connections.
@@ -246,14 +205,14 @@ func buildLines(s api.Status, p diagram, data []api.MemberStatus) []line {
 		}
 		l := p.Cards[primary]
 		if wide && m.Reachable {
-			out = append(out, line{Path: connectorPath(c, c.Rows[0].Y, l, l.Rows[1].Y), Tone: "client"})
+			out = append(out, line{Path: connectorPath(c, c.rowY("proxy"), l, l.rowY("open", "shut")), Tone: "client"})
 		}
 		out = append(out, replicationLine(m, c, l, wide))
 	}
 	for _, w := range p.Cards[len(data):] {
 		for i, m := range data {
-			if wide && w.Y < p.Cards[i].Y+cardHeight {
-				y := p.Cards[i].Rows[3].Y
+			if wide && w.Y < p.Cards[i].Y+p.Cards[i].H {
+				y := p.Cards[i].rowY("vote")
 				out = append(out, line{Path: connectorPath(p.Cards[i], y, w, y), Tone: lineTone(m.Reachable && w.Tone != "bad", "vote")})
 			}
 		}
@@ -315,7 +274,7 @@ func replicationLine(m api.MemberStatus, c, l card, wide bool) line {
 		out.X, out.Y, out.Anchor = x+16, (from+to)/2+5, "start"
 		return out
 	}
-	y := l.Rows[2].Y
+	y := l.rowY("postgres")
 	from, to := l.X+l.W, c.X-7
 	if l.X > c.X {
 		from, to = l.X, c.X+c.W+7
@@ -349,6 +308,9 @@ func altText(s api.Status) string {
 			text += " is a replica with a lag of " + formatLag(m)
 		default:
 			text += " has no running PostgreSQL"
+		}
+		if isBypassing(s, m) && s.Pooler == "" {
+			text += " and lets clients bypass HAProxy"
 		}
 		if m.EtcdLeader {
 			text += " and is the etcd leader"

@@ -70,6 +70,7 @@ func primaryDown() api.Status {
 	s.Promise = api.Promise{Mode: "sync", Text: "synchronous; there is no primary now"}
 	s.ToDo = []string{"if n1 is down, wait: a replica takes over by itself within seconds",
 		"bring back n1; if another node's pgha status still shows it, fix the link between it and this node"}
+	s.Conditions = api.Conditions{api.CodePrimaryUnreachable.New(s.Verdict, strings.Join(s.ToDo, "; "))}
 	s.Gate.Open, s.Gate.Unknown = false, true
 	return s
 }

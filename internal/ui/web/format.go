@@ -2,6 +2,7 @@ package web
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -15,18 +16,30 @@ type textSpan struct {
 
 // knownCommands maps the commands that appear in advice to their possible arguments.
 var knownCommands = map[string][]string{
-	"pgha backup": {"on", "off", "now", "list", "check", "key", "STORE"},
-	"pgha cert":   {"list", "renew", "ca"}, "pgha config": {"set", "show", "history"},
-	"pgha doctor": nil, "pgha events": nil, "pgha failover": nil,
+	"pgha backup": {"on", "off", "now", "list", "check", "key"},
+	"pgha cert":   {"list", "renew", "ca"}, "pgha config": {"set", "unset", "show", "history"},
+	"pgha doctor": {"explain"}, "pgha events": nil, "pgha failover": nil,
 	"pgha firewall": {"show", "confirm", "cancel", "apply", "allow"}, "pgha join": nil,
-	"pgha logs":        {"pgha", "etcd", "patroni", "postgres", "haproxy"},
+	"pgha logs":        {"pgha", "etcd", "patroni", "postgres", "haproxy", "pgbouncer"},
 	"pgha maintenance": {"enter", "leave"}, "pgha member": {"list", "remove", "replace"},
-	"pgha psql": nil, "pgha recover": {"quorum"}, "pgha reinit": nil,
+	"pgha psql": nil, "pgha recover": {"quorum", "data"}, "pgha reinit": nil,
 	"pgha reload": nil, "pgha reset": nil, "pgha restart": nil, "pgha resume": nil,
 	"pgha rotate": {"ca", "passwords"}, "pgha snapshot": {"list", "restore"},
 	"pgha status": nil, "pgha switchover": nil, "pgha token": {"create", "list", "revoke"}, "pgha upgrade": {"postgres"},
-	"rm -r": nil, "systemctl start": {"pgha"}, "systemctl status": {"pgha"}, "systemctl restart": {"pgha"}, "journalctl -u": {"pgha"},
+	"pgha collation": {"refresh", "reindex"},
+	"pgha db":        {"drop", "list", "url"}, "pgha help": nil, "pgha import": nil, "pgha init": nil,
+	"pgha reboot": nil, "pgha restore": {"undo"}, "pgha site": {"move"}, "pgha top": nil,
+	"pgha updates": {"acknowledge", "cancel"}, "pgha user": {"create", "list", "passwd"},
+	"apt install": nil, "chronyc makestep": nil, "systemctl stop": {"pgha", "postgresql"},
+	"rm -r": nil, "systemctl start": {"pgha"}, "systemctl status": {"pgha"},
+	"systemctl restart": {"pgha", "systemd-timesyncd"}, "journalctl -u": {"pgha"},
 }
+
+// takesName lists the words of a command that any name may follow.
+var takesName = []string{"help", "explain", "unset", "drop", "passwd", "install", "-d"}
+
+// argumentPattern matches the words that are not prose: flags, paths, numbers, placeholders and settings.
+var argumentPattern = regexp.MustCompile(`^[-/\d]|^[A-Z]+$|\w[_.]\w|=`)
 
 // splitCommands splits text into plain and command spans. names are the member names, which count as arguments.
 func splitCommands(text string, names []string) []textSpan {
@@ -67,19 +80,19 @@ func commandLenAt(text string, pos int, names []string) int {
 		return 0
 	}
 	n := len(first) + 1 + len(second)
-	for more {
+	for previous := second; more; {
 		if end := quotedLen(rest[n+1:]); end > 0 {
 			n += 1 + end
-			more = strings.HasPrefix(rest[n:], " ")
+			previous, more = "", strings.HasPrefix(rest[n:], " ")
 			continue
 		}
 		next, hasMore := firstWord(rest[n+1:])
-		if !strings.HasPrefix(next, "-") && !strings.HasPrefix(next, "/") &&
-			!slices.Contains(args, next) && !slices.Contains(names, next) || next == "" {
+		isName := slices.Contains(takesName, previous) || slices.Contains(names, next)
+		if next == "" || !isName && !slices.Contains(args, next) && !argumentPattern.MatchString(next) {
 			break
 		}
 		n += 1 + len(next)
-		more = hasMore
+		previous, more = next, hasMore
 	}
 	return n
 }

@@ -240,7 +240,8 @@ func (s *Server) handleOverview(w http.ResponseWriter, r *http.Request, v visito
 	body := buildOverview(snap.status, snap.events, s.cache.samples(r.Context()), time.Now())
 	body.Examines = s.checks.check != nil
 	p := s.newPage(v, snap.status)
-	p.Title, p.Live, p.Body = body.Headline+" · "+snap.status.Cluster, refreshSeconds, body
+	p.Title = body.Writes.Headline + " · " + body.Health + " · " + body.Cluster
+	p.Live, p.Body = refreshSeconds, body
 	if v.session == "" { // embedded in another member's page
 		p.Base = "https://" + r.Host
 	}
@@ -249,7 +250,7 @@ func (s *Server) handleOverview(w http.ResponseWriter, r *http.Request, v visito
 
 // newPage returns a page with the visitor and cluster fields set.
 func (s *Server) newPage(v visitor, st api.Status) page {
-	p := page{Health: healthClass(st.Health), User: v.Name}
+	p := page{Health: pageTone(st), User: v.Name}
 	for _, m := range st.Members {
 		switch {
 		case m.Name == st.SeenBy || m.API == "":
@@ -277,9 +278,9 @@ func (s *Server) renderUnavailable(w http.ResponseWriter, r *http.Request, v vis
 	if refusal, ok := errors.AsType[*cluster.Error](err); ok {
 		text = formatSentence(refusal.Message)
 	}
-	p.Title, p.Body = "Status unknown", text
+	p.Title, p.Body = unknownHeadline, splitCommands(text, nil)
 	p.Health, p.Live = "unknown", refreshSeconds
-	s.render(w, http.StatusServiceUnavailable, "message", p)
+	s.render(w, http.StatusServiceUnavailable, "unavailable", p)
 }
 
 // lastStatus returns the last successfully read status, or the zero value.

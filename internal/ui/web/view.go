@@ -16,11 +16,13 @@ import (
 type overviewPage struct {
 	Cluster, SeenBy string
 	At              time.Time
-	Health          string // CSS class: healthy, degraded, no-leader or unknown
-	Headline        string
+	Tone            string // see pageTone
+	Writes          writeAnswer
+	ToDo            []advice
+	NothingToDo     bool // ToDo has only notes
+	Health          string
 	Verdict         string
 	Facts           []summaryItem
-	ToDo            []advice
 	Pictures        []diagram
 	ReadWrite       []endpoint
 	Floating        []api.Floating
@@ -37,6 +39,9 @@ type overviewPage struct {
 type summaryItem struct {
 	Tone, Label, Text string
 }
+
+// Spans returns the text with its commands marked.
+func (i summaryItem) Spans() []textSpan { return splitCommands(i.Text, nil) }
 
 type failoverView struct {
 	At       time.Time
@@ -63,9 +68,7 @@ type certificateView struct {
 // button links to an action's confirmation page.
 type button struct{ Path, Text string }
 
-func healthClass(h api.Health) string { return strings.ReplaceAll(h.String(), " ", "-") }
-
-func headline(h api.Health) string {
+func healthTitle(h api.Health) string {
 	switch h {
 	case api.Healthy:
 		return "Healthy"
@@ -84,18 +87,12 @@ func buildOverview(s api.Status, events []api.Event, samples []api.Sample, now t
 		names = append(names, m.Name)
 	}
 	v := overviewPage{
-		Cluster: s.Cluster, SeenBy: s.SeenBy, At: s.At, Health: healthClass(s.Health),
-		Headline: headline(s.Health), Verdict: formatSentence(s.Verdict),
+		Cluster: s.Cluster, SeenBy: s.SeenBy, At: s.At, Tone: pageTone(s),
+		Writes: answerWrites(s), ToDo: buildToDo(s, names), NothingToDo: s.Health == api.Healthy,
+		Health: healthTitle(s.Health), Verdict: s.Verdict,
 		Facts: buildSummary(s), ReadWrite: buildEndpoints(s, s.ReadWrite), ReadOnly: buildEndpoints(s, s.ReadOnly), Events: events,
 		Floating: s.Floating,
 		Buttons:  actionButtons(s), Charts: buildCharts(samples),
-	}
-	for _, t := range s.ToDo {
-		a := advice{Text: splitCommands(t, names)}
-		if i := slices.IndexFunc(s.Conditions, func(c api.Condition) bool { return c.String() == t }); i >= 0 {
-			a.Severity = s.Conditions[i].Severity
-		}
-		v.ToDo = append(v.ToDo, a)
 	}
 	if len(s.Members) > 0 {
 		v.Pictures = []diagram{buildDiagram(s, true), buildDiagram(s, false)}
@@ -111,12 +108,6 @@ func buildOverview(s api.Status, events []api.Event, samples []api.Sample, now t
 	return v
 }
 
-// advice is a line of the to-do list, with the severity of its condition if it has one.
-type advice struct {
-	Severity api.Severity
-	Text     []textSpan
-}
-
 // formatSentence adds a period and capitalizes common first words. A leading name stays lowercase.
 func formatSentence(text string) string {
 	text = strings.TrimSuffix(text, ".")
@@ -130,20 +121,8 @@ func formatSentence(text string) string {
 	return text + "."
 }
 
-// buildSummary describes whether clients can write and whether data is at risk.
+// buildSummary describes whether data is at risk, and then the last failover, the backups and planned work.
 func buildSummary(s api.Status) []summaryItem {
-	writes := summaryItem{"bad", "Primary", "none; clients cannot write"}
-	switch g := s.Gate; {
-	case s.Health == api.Unknown:
-		writes = summaryItem{"idle", "Primary", "unknown to this node"}
-	case s.Leader == "":
-	case g != nil && !g.Unknown && !g.Open:
-		writes.Text = fmt.Sprintf("%s is fenced: %s", s.Leader, g.Why)
-	case g != nil && g.Unknown:
-		writes = summaryItem{"warn", "Primary", fmt.Sprintf("%s, but its pgha daemon does not answer", s.Leader)}
-	default:
-		writes = summaryItem{"good", "Primary", s.Leader + " accepts writes"}
-	}
 	data := summaryItem{"good", "Data", s.Promise.Text}
 	switch {
 	case s.Promise.AtRisk:
@@ -151,12 +130,12 @@ func buildSummary(s api.Status) []summaryItem {
 	case !s.Promise.Holds:
 		data.Tone = "warn"
 	}
-	out := []summaryItem{writes}
-	if text := s.FailoverSummary(); text != "" {
-		out = slices.Insert(out, 0, summaryItem{"warn", "Failover", text})
-	}
+	var out []summaryItem
 	if s.Promise.Text != "" {
 		out = append(out, data)
+	}
+	if text := s.FailoverSummary(); text != "" {
+		out = append(out, summaryItem{"warn", "Failover", text})
 	}
 	if s.Waiting != "" {
 		out = append(out, summaryItem{"warn", "This node", "is starting: " + s.Waiting})
@@ -285,8 +264,11 @@ func buildMember(s api.Status, m api.MemberStatus, names []string, now time.Time
 }
 
 func childName(name string) string {
-	if name == "haproxy" {
+	switch name {
+	case api.PartHAProxy:
 		return "HAProxy"
+	case api.PartPooler:
+		return "PgBouncer"
 	}
 	return strings.ToUpper(name[:1]) + name[1:]
 }
@@ -294,7 +276,7 @@ func childName(name string) string {
 // childText describes a process's state and restart count.
 func childText(c api.ChildReport) string {
 	text := c.State
-	if c.Reason != "" && c.State != "running" {
+	if c.Reason != "" && c.State != running {
 		text += ": " + c.Reason
 	}
 	switch c.Restarts {

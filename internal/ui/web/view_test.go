@@ -27,7 +27,12 @@ func TestSplitCommands(t *testing.T) {
 		"pgha reset here, then pgha recover quorum on the data node":                "[pgha reset] here, then [pgha recover quorum] on the data node",
 		"wait: a replica is promoted by itself":                                     "wait: a replica is promoted by itself",
 		"pgha":                                                                      "pgha", "": "",
-		"pgha status.": "[pgha status].", "the pgha of n1 is old": "the pgha of n1 is old",
+		"or: pgha config set strict=off":            "or: [pgha config set strict=off]",
+		"pgha top --node n1 --terminate 42 ends it": "[pgha top --node n1 --terminate 42] ends it",
+		"see pgha help status first":                "see [pgha help status] first",
+		"no off-site copy: pgha backup on STORE":    "no off-site copy: [pgha backup on STORE]",
+		api.RepairCommand:                           "[" + api.RepairCommand + "]",
+		"pgha status.":                              "[pgha status].", "the pgha of n1 is old": "the pgha of n1 is old",
 	} {
 		var b strings.Builder
 		for _, x := range splitCommands(text, names) {
@@ -66,16 +71,13 @@ func TestIsMemberOrigin(t *testing.T) {
 	}
 }
 
-func TestSummaryStartsWithRecentFailover(t *testing.T) {
-	if first := buildSummary(healthy())[0]; first.Label != "Failover" || !strings.HasPrefix(first.Text, "Failed over from n2 to n1") {
-		t.Errorf("the summary starts with %+v", first)
+func TestSummaryShowsRecentFailover(t *testing.T) {
+	if got := buildSummary(healthy())[1]; got.Label != "Failover" || !strings.HasPrefix(got.Text, "Failed over from n2 to n1") {
+		t.Errorf("the second line of the summary is %+v", got)
 	}
 }
 
 func TestBuildSummary(t *testing.T) {
-	closed, unreachable, unknown := healthy(), healthy(), api.Status{Health: api.Unknown}
-	closed.Gate.Open, closed.Gate.Why = false, "no commit within the promise"
-	unreachable.Gate.Unknown = true
 	backedUp := healthy()
 	backedUp.Backups = &api.Backups{On: true, Store: "file:///mnt", Since: backedUp.At,
 		LastFull: &api.Backup{}, Check: &api.RestoreCheck{Node: "n2", Problem: "x"}}
@@ -83,14 +85,12 @@ func TestBuildSummary(t *testing.T) {
 		s    api.Status
 		want string
 	}{
-		"healthy":                {healthy(), "good Primary: n1 accepts writes; good Data: synchronous: every acknowledged commit is on n1 and n2"},
-		"no primary":             {primaryDown(), "bad Primary: none; clients cannot write; warn Data: synchronous; there is no primary now"},
-		"one node left":          {degraded(), "good Primary: n2 accepts writes; bad Data at risk: synchronous, but no replica is in sync now: commits are on n2 alone"},
-		"a shut gate":            {closed, "bad Primary: n1 is fenced: no commit within the promise; good Data: synchronous: every acknowledged commit is on n1 and n2"},
-		"a primary without pgha": {unreachable, "warn Primary: n1, but its pgha daemon does not answer; good Data: synchronous: every acknowledged commit is on n1 and n2"},
-		"a restore that failed": {backedUp, "good Primary: n1 accepts writes; good Data: synchronous: every acknowledged commit is on n1 and n2; " +
+		"healthy":       {healthy(), "good Data: synchronous: every acknowledged commit is on n1 and n2"},
+		"no primary":    {primaryDown(), "warn Data: synchronous; there is no primary now"},
+		"one node left": {degraded(), "bad Data at risk: synchronous, but no replica is in sync now: commits are on n2 alone"},
+		"a restore that failed": {backedUp, "good Data: synchronous: every acknowledged commit is on n1 and n2; " +
 			"warn Backups: " + backedUp.Backups.Lines(backedUp.At)[0] + "; warn Restore check: " + backedUp.Backups.CheckText()},
-		"a node that starts": {unknown, "idle Primary: unknown to this node"},
+		"a node that starts": {api.Status{Health: api.Unknown}, ""},
 	} {
 		if tc.s.Gate != nil {
 			tc.s.Gate.Failovers = nil
@@ -181,17 +181,6 @@ func TestChartDividesSessionsByWait(t *testing.T) {
 	}
 }
 
-func TestAdviceShowsSeverity(t *testing.T) {
-	s := healthy()
-	s.Conditions = api.Conditions{api.LostSlot("n1", "cdc")}
-	s.ToDo = append(s.Conditions.Lines(), "wait")
-	var history []api.Sample
-	got := buildOverview(s, nil, history, s.At).ToDo
-	if len(got) != 2 || got[0].Severity != api.SeverityCritical || got[1].Severity != "" {
-		t.Errorf("to-do list = %+v, want a critical line and a line without severity", got)
-	}
-}
-
 func TestOverviewShowsUnreachableReplica(t *testing.T) {
 	for _, down := range []bool{false, true} {
 		s := healthy()
@@ -225,5 +214,47 @@ func TestSummaryWarnsWithoutOffSiteBackup(t *testing.T) {
 		if got.Tone != tone || strings.Contains(got.Text, "no off-site copy") != (disks != nil) {
 			t.Errorf("backups on disks %v = %+v, want tone %s", disks, got, tone)
 		}
+	}
+}
+
+func TestDiagramShowsWritePath(t *testing.T) {
+	for want, change := range map[string]func(*api.Status){
+		"Kernel bypass: skips HAProxy; ":          func(*api.Status) {},
+		"HAProxy: routing to n1; Fencing: holds":  func(s *api.Status) { s.Bypass = false },
+		"HAProxy: routing to n1; Fencing: fenced": func(s *api.Status) { s.Gate.Open = false },
+		"HAProxy: routing to n1; ":                raise(api.CodeBypass.New("", "").On("n1")),
+		"HAProxy: failed; ":                       func(s *api.Status) { s.Members[0].Children[1].State = "failed" },
+
+		"Floating IP: 10.0.0.100; HAProxy: bypassed if possible; PgBouncer: transaction mode; Fencing": addPoolerAndFloating,
+	} {
+		s := healthy()
+		s.Bypass = true
+		change(&s)
+		var got []string
+		for _, r := range buildDiagram(s, true).Cards[0].Rows {
+			got = append(got, r.Title+": "+r.Value)
+		}
+		if !strings.HasPrefix(strings.Join(got, "; "), want) {
+			t.Errorf("the primary has %q, want %q first", got, want)
+		}
+		if r := proxyRow(s, s.Members[1]); r.Value != "routing to n1" {
+			t.Errorf("the replica has %+v", r)
+		}
+	}
+}
+
+func addPoolerAndFloating(s *api.Status) {
+	s.Pooler = "transaction"
+	s.Floating = []api.Floating{{Address: netip.MustParseAddr("10.0.0.100"), Holder: "n1"}}
+	for i := range 2 {
+		s.Members[i].Children = append(s.Members[i].Children, api.ChildReport{Name: api.PartPooler, State: running})
+	}
+}
+
+func TestSwitchoverPlanDescribesPooledSessions(t *testing.T) {
+	s := healthy()
+	addPoolerAndFloating(&s)
+	if p, _ := planAction("switchover", s); !strings.Contains(p.Clients, "own address stay connected") {
+		t.Errorf("the effect on clients is %q", p.Clients)
 	}
 }
