@@ -54,7 +54,7 @@ func SwitchoverPlan(from, to string) Plan {
 	}
 }
 
-// SwitchoverPlan returns the plan for a switchover from the current primary.
+// SwitchoverPlan outlines a switchover from the current primary. Only a dry run has the warnings and the work that it would end.
 func (s Status) SwitchoverPlan(to string) Plan {
 	p := SwitchoverPlan(s.Leader, to)
 	p.Clients = cmp.Or(DescribePooledSwitchover(s.Pooler, len(s.Floating) > 0), p.Clients)

@@ -208,7 +208,7 @@
     const line = { stroke: colour("lead"), width: 1.6, fill: colour("lead-tint"), points: { show: false } };
     const areas = legendOf(figure).map((entry) => ({ width: 0, fill: getComputedStyle(entry, "::before").backgroundColor, points: { show: false } }));
     const u = new uPlot({
-      width: container.clientWidth, height: container.clientHeight, padding: [8, 4, 0, 0], legend: { show: false },
+      width: container.clientWidth, height: container.clientHeight, padding: [8, 24, 0, 0], legend: { show: false },
       cursor: { y: false, points: { size: 7 }, sync: { key: "hour" }, drag: { x: false, y: false } },
       scales: { y: { range: (_, low, high) => [0, Math.max(high * 1.15, axisMinimum[chart.unit])] } },
       axes: [
@@ -289,6 +289,7 @@
 
   localizeTimes(document);
   moveRing(document);
+  document.body.classList.add("polling");
   pollLoop();
   if (main.querySelector("[data-chart]")) {
     refreshCharts();

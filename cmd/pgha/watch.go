@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -36,6 +37,13 @@ func watchCluster(c *cli.Context) error {
 		Daemon: api.NewLocal(paths),
 		Explain: func(ctx context.Context, err error) (string, []string) {
 			return diagnoseDaemonDown(ctx, paths, err)
+		},
+		Plan: func(ctx context.Context, kind string, request any) (api.Plan, error) {
+			p, err := fetchPlan(ctx, api.Op[any, any](kind), request)
+			if errors.Is(err, errDryRunUnsupported) {
+				return p, errors.ErrUnsupported
+			}
+			return p, err
 		},
 		Operate: func(ctx context.Context, kind string, request any, step func(string)) error {
 			printf := func(format string, args ...any) { step(fmt.Sprintf(format, args...)) }

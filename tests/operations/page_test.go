@@ -52,6 +52,7 @@ func (r *testRig) testWebPage(t *testing.T, w *testbed.Writer) {
 	b.open(link.URL)
 	b.click("Switch over")
 	b.awaitText("main", "Effect on clients")
+	b.awaitText("h1", "from "+from+" to "+to) // the title of the daemon's plan
 	b.checkLayouts("ask")
 	b.click("Switch over")
 	b.awaitText("main", "accepts writes")
@@ -66,6 +67,7 @@ func (r *testRig) testWebPage(t *testing.T, w *testbed.Writer) {
 	b.open(pageURL(to))
 	login(password)
 	b.awaitText(".verdict", "Healthy")
+	b.do(chromedp.WaitVisible(chromedp.CSS("body.polling"))) // the script has arrived
 	if err := r.PowerOff(to); err != nil {
 		t.Fatal(err)
 	}

@@ -4,10 +4,10 @@ package operations
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -64,25 +64,24 @@ func TestFailoverScreenshot(t *testing.T) {
 func (r *testRig) checkAnswersDuringOutage(t *testing.T, b *browser, primary string) {
 	replica := clustertest.OtherDataNode(primary)
 	r.AwaitHealthy(t)
-	password := strings.TrimSpace(r.MustRun(t, primary, "admin-password"))
 	r.MustRun(t, primary, "config", "set", "--yes", "strict=on")
 	b.awaitAnswers("strict", "Clients can write", "Nothing.")
-
-	b.open("https://" + r.Addr("witness") + ":8432/")
-	b.do(chromedp.SetValue(chromedp.CSS("#password"), password))
-	b.click("Log in")
-	b.do(chromedp.WaitVisible(chromedp.CSS(".writes.yes")))
+	togglePolling := chromedp.Evaluate[bool](`document.body.classList.toggle("polling")`)
+	runAction(b, togglePolling) // as if the script had never arrived
+	b.awaitAnswers("no-script", "Unknown whether clients can write", "out of date")
+	runAction(b, togglePolling)
 	clustertest.Must(t, r.PowerOff(replica))
 	b.awaitAnswers("commits-wait", "Clients cannot write", "bring back "+replica)
-	clustertest.Must(t, r.PowerOff(primary))
-	b.awaitAnswers("no-quorum", "Unknown whether clients can write", "quorum")
 	clustertest.Must(t, r.PowerOff("witness"))
+	b.awaitAnswers("no-quorum", "Clients cannot write through "+primary, "quorum")
+	clustertest.Must(t, r.PowerOff(primary))
+	b.awaitText("#away", "no other node answers")
 	b.awaitAnswers("stale", "Unknown whether clients can write", "out of date")
 }
 
 // answersAreVisible is a script that looks for a heading and a first remedy that need no scrolling.
 const answersAreVisible = `(() => {
-	const first = (selector) => [...document.querySelectorAll(selector)].find((e) => e.checkVisibility());
+	const first = (selector) => [...document.querySelectorAll(selector)].find((e) => e.checkVisibility({visibilityProperty: true}));
 	const remedy = first(".todo li");
 	return first("h1").innerText === %q && remedy.innerText.includes(%q) &&
 		remedy.getBoundingClientRect().bottom < innerHeight && document.documentElement.scrollWidth <= innerWidth;
@@ -95,7 +94,12 @@ func (b *browser) awaitAnswers(name, heading, remedy string) {
 	for _, width := range []int64{390, 1280} {
 		b.do(chromedp.EmulateViewport(width, 660))
 		label := fmt.Sprintf("%s-%d", name, width)
-		wait.Until(b.t, "the answers of the page "+label, func() bool { return runAction(b, chromedp.Evaluate[bool](script)) })
+		wait.ForSuccess(b.t, "the answers of the page "+label, func(context.Context) error {
+			if runAction(b, chromedp.Evaluate[bool](script)) {
+				return nil
+			}
+			return fmt.Errorf("it begins with %.800q", runAction(b, chromedp.Evaluate[string](`document.body.innerText`)))
+		})
 		b.saveScreenshot(label)
 	}
 }

@@ -3,6 +3,7 @@ package watch
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -44,6 +45,8 @@ type model struct {
 
 	prompt *prompt
 	op     *operation
+	// fetchPlan returns the daemon's plan. If it is nil, prompts show their outline.
+	fetchPlan func(q prompt) (api.Plan, error)
 	// start runs an operation and sends stepMsg and doneMsg.
 	start func(ctx context.Context, q prompt)
 }
@@ -96,6 +99,8 @@ func (m model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		m.history = msg
 	case eventMsg:
 		m = m.addEvent(msg.event)
+	case planMsg:
+		m = m.applyPlan(msg)
 	case stepMsg:
 		if m.op != nil {
 			m.now = msg.at
@@ -199,7 +204,7 @@ func (m model) handleKey(key string) (tea.Model, tea.Cmd) {
 		if m.op != nil {
 			return m.handleOperationKey(key)
 		}
-		m = m.openPrompt(key)
+		return m.openPrompt(key).requestPlan()
 	}
 	return m, nil
 }
@@ -225,10 +230,43 @@ func (m model) openPrompt(key string) model {
 	return m
 }
 
+// requestPlan asks the daemon for the plan of a new prompt. The status alone lacks the warnings that the command shows.
+func (m model) requestPlan() (tea.Model, tea.Cmd) {
+	q := m.prompt
+	if q == nil || m.fetchPlan == nil {
+		return m, nil
+	}
+	q.pending = true
+	return m, func() tea.Msg {
+		plan, err := m.fetchPlan(*q)
+		return planMsg{q, plan, err}
+	}
+}
+
+func (m model) applyPlan(msg planMsg) model {
+	if m.prompt != msg.prompt { // closed meanwhile
+		return m
+	}
+	if msg.err != nil && !errors.Is(msg.err, errors.ErrUnsupported) {
+		m.prompt, m.notice = nil, "Nothing was changed: "+api.Printable(msg.err.Error())
+		return m
+	}
+	q := *m.prompt
+	q.pending = false
+	if msg.err == nil {
+		q.plan = msg.plan
+	}
+	m.prompt = &q
+	return m
+}
+
 // handlePromptKey handles a key while a prompt is open. Only y starts the operation.
 func (m model) handlePromptKey(key string) (tea.Model, tea.Cmd) {
 	switch key {
 	case "y", "Y":
+		if m.prompt.pending {
+			return m, nil
+		}
 		ctx, stop := context.WithCancel(context.Background())
 		q, start := *m.prompt, m.start
 		m.op, m.prompt = &operation{prompt: q, started: m.now, cancel: stop}, nil

@@ -11,6 +11,9 @@ import (
 )
 
 func (m model) renderPrompt() []string {
+	if m.prompt.pending {
+		return wrap("", "Waiting for the plan of pgha "+m.prompt.command+"…", m.width)
+	}
 	out := wrapLabeled(m.palette.warn().Bold(), "QUESTION:", m.prompt.plan.Title+"?", m.width)
 	for _, t := range m.prompt.plan.Lines() {
 		out = append(out, wrap("  ", t, m.width)...)

@@ -15,8 +15,16 @@ type prompt struct {
 	kind    string // for api.Local.Operate
 	command string // equivalent CLI command
 	request any
-	plan    api.Plan
-	leader  string // the primary when the prompt was shown
+	plan    api.Plan // an outline, until the daemon has sent its plan
+	pending bool     // the daemon has not answered yet
+	leader  string   // the primary when the prompt was shown
+}
+
+// planMsg is the daemon's plan for a prompt, or its refusal.
+type planMsg struct {
+	prompt *prompt
+	plan   api.Plan
+	err    error
 }
 
 // promptSwitchover builds the prompt for a switchover to the selected node or, if that is ineligible, to the best replica. If no

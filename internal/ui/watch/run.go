@@ -21,6 +21,8 @@ type Options struct {
 	Daemon Daemon
 	// Explain returns the reason for a failed daemon request and the suggested remedies.
 	Explain func(ctx context.Context, err error) (reason string, todo []string)
+	// Plan, if set, returns the result of a dry run, or [errors.ErrUnsupported] if the daemon is too old.
+	Plan func(ctx context.Context, kind string, request any) (api.Plan, error)
 	// Operate runs an operation on the daemon to completion and reports its steps. Canceling ctx asks the operation to stop.
 	Operate func(ctx context.Context, kind string, request any, step func(string)) error
 }
@@ -63,6 +65,9 @@ func RunTUI(ctx context.Context, o Options, in io.Reader, out io.Writer, environ
 		endedAfterExit = ctx.Err() != nil
 		p.Send(doneMsg{at: time.Now(), err: opErr})
 	}}
+	if o.Plan != nil {
+		m.fetchPlan = func(q prompt) (api.Plan, error) { return o.Plan(ctx, q.kind, q.request) }
+	}
 	p = tea.NewProgram(m, append(options, extra...)...)
 	f := poller{daemon: o.Daemon, withHistory: true, explain: o.Explain, send: func(msg any) { p.Send(msg) }}
 	var polling sync.WaitGroup

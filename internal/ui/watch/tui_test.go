@@ -32,6 +32,11 @@ func TestRunTUI(t *testing.T) {
 			return errors.New("n2 did not want to")
 		}
 	}}
+	o.Plan = func(context.Context, string, any) (api.Plan, error) {
+		p := api.SwitchoverPlan("n1", "n2")
+		p.Warning = "n2 lacks a slot"
+		return p, nil
+	}
 	done := make(chan error, 1)
 	go func() {
 		done <- RunTUI(t.Context(), o, keys, out, []string{"TERM=xterm-256color", "NO_COLOR=yes"}, tea.WithWindowSize(100, 30))
@@ -47,6 +52,7 @@ func TestRunTUI(t *testing.T) {
 	out.waitFor(t, "something has happened")
 	press("s")
 	out.waitFor(t, "Switch the primary over from n1 to n2?")
+	out.waitFor(t, "n2 lacks a slot")
 	press("y")
 	out.waitFor(t, "switching over")
 	close(proceed)

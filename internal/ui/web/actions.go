@@ -16,6 +16,7 @@ type actionPlan struct {
 	api.Plan
 	Action  string
 	Nodes   []string // candidates, best first
+	Others  []string // candidates that have a plan of their own
 	Ask     string   // label of the node selector
 	Reason  bool     // offer a field for a reason
 	Button  string
@@ -125,9 +126,11 @@ func (s *Server) renderConfirm(w http.ResponseWriter, r *http.Request, v visitor
 		s.renderError(w, http.StatusNotFound, "There is no such action.")
 		return
 	}
-	if warning != "" {
-		p.Warning = warning
+	if p.Action == "switchover" && p.Refused == "" && v.Operator { // the plan names sessions
+		target := chooseTarget(snap.status, p.Nodes, r.FormValue("node"))
+		p = s.previewSwitchover(r.Context(), p, target, actorName(v.Name, snap.status.SeenBy))
 	}
+	p.Warning = strings.TrimSpace(warning + " " + p.Warning)
 	out := s.newPage(v, snap.status)
 	out.Title, out.Body, out.Operator = p.Title, p, v.Operator
 	s.render(w, status, "ask", out)

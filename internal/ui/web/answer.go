@@ -46,7 +46,20 @@ func answerWrites(s api.Status) writeAnswer {
 	if fault := findClientFault(s); fault != "" {
 		return writeAnswer{"maybe", "Writes may fail", s.Leader + " is the primary, but " + fault}
 	}
+	if replica := findSilentSyncReplica(s); replica != "" {
+		return writeAnswer{"maybe", "Writes may wait", "The synchronous replica " + replica + " does not answer"}
+	}
 	return writeAnswer{"yes", "Clients can write", s.Leader + " accepts writes"}
+}
+
+// findSilentSyncReplica returns a replica that commits may be waiting for, or "". The primary reports such a wait only after seconds.
+func findSilentSyncReplica(s api.Status) string {
+	for _, m := range s.Members {
+		if m.Sync && !m.Reachable && m.Name != s.Leader {
+			return m.Name
+		}
+	}
+	return ""
 }
 
 // answerOutage allows for a node that is cut off, to which a working cluster looks like a lost one.

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -45,6 +46,9 @@ func TestAnswerWrites(t *testing.T) {
 		"fenced":               {func(s *api.Status) { s.Gate.Open = false }, no, "no-leader"},
 		"strict":               {raise(api.CodeStrictWritesWait.New("", "")), no, "no-leader"},
 		"read-only":            {raise(blocker(api.CodeReadOnly)), no, "no-leader"},
+		"commit waits":         {raise(blocker(api.CodeCommitWait)), no, "no-leader"},
+		"silent replica":       {func(s *api.Status) { s.Members[1].Reachable = false }, "Writes may wait", "degraded"},
+		"read-only disk":       {raise(api.CodeDiskFailed.New("", "").On("n1")), maybe, "critical"},
 		"no slots":             {raise(blocker(api.CodeConnectionsExhausted)), maybe, "critical"},
 		"locked out":           {raise(api.CodeHBA.New("", "").On("n1")), maybe, "critical"},
 		"no floating address":  {func(s *api.Status) { s.Floating = []api.Floating{{}} }, maybe, "degraded"},
@@ -58,9 +62,21 @@ func TestAnswerWrites(t *testing.T) {
 	} {
 		s := healthy()
 		tc.change(&s)
-		if page := renderOverview(t, s); !strings.Contains(page, "<div><h1>"+tc.headline+"</h1>") || pageTone(s) != tc.tone {
+		page := renderOverview(t, s)
+		if got := strings.Contains(page, "<li>Nothing.</li>"); got != (name == "healthy") {
+			t.Errorf("%s: nothing to do = %t", name, got)
+		}
+		if !strings.Contains(page, "<div><h1>"+tc.headline+"</h1>") || pageTone(s) != tc.tone {
 			t.Errorf("%s: got %+v in %s, want %q in %s", name, answerWrites(s), pageTone(s), tc.headline, tc.tone)
 		}
+	}
+}
+
+func TestWritesAreUnknownWithoutDaemon(t *testing.T) {
+	b := newBrowser(t, &fakeDaemon{err: errors.New("no answer")})
+	b.header = map[string]string{"X-Certificate": "root@n1"}
+	if _, page, _ := b.get("/"); !strings.Contains(page, "<h1>"+unknownHeadline) || !strings.Contains(page, "<code>pgha logs</code>") {
+		t.Errorf("the page is %s", page)
 	}
 }
 
@@ -78,7 +94,8 @@ func TestToDoStartsWithMostSevere(t *testing.T) {
 		api.NoLeader: {"critical disk", " step 1", " step 2", "warning witness", "note CA"},
 	} {
 		s := api.Status{Health: health}
-		s.Conditions = api.Conditions{api.CodeCARotating.New("CA", ""), api.CodeNoWitness.New("witness", ""), api.CodeDiskLow.New("disk", "")}
+		s.Conditions = api.Conditions{api.CodeCARotating.New("CA", ""), api.CodeNoWitness.New("witness", ""),
+			api.CodeDiskLow.New("disk", "")}
 		s.ToDo = append(s.Conditions.Lines(), "step 1", "step 2")
 		var got []string
 		for _, a := range buildToDo(s, nil) {

@@ -100,6 +100,7 @@ type fakeDaemon struct {
 	actor       string
 	hold        chan struct{} // if set, blocks operations until closed
 	opErr       error
+	planErr     error
 }
 
 func (f *fakeDaemon) Status(context.Context) (api.Status, error) {
@@ -125,7 +126,15 @@ func (f *fakeDaemon) Events(_ context.Context, _ time.Time, _ int, _ bool, each 
 	return nil
 }
 
-func (f *fakeDaemon) Operate(_ context.Context, kind string, req api.OperationRequest, _ any, step func(string)) error {
+func (f *fakeDaemon) Operate(_ context.Context, kind string, req api.OperationRequest, result any, step func(string)) error {
+	if plan, ok := result.(*api.Plan); ok && req.DryRun {
+		var r api.SwitchoverRequest
+		err := json.Unmarshal(req.Request, &r)
+		*plan = api.SwitchoverPlan("n1", r.Target)
+		plan.Steps = append(plan.Steps, "This ends the dump on "+r.Target+".")
+		plan.Warning = "Sessions are disconnected: pgha help floating-ip"
+		return errors.Join(err, f.planErr)
+	}
 	f.mu.Lock()
 	f.operations, f.actor = append(f.operations, kind+" "+string(req.Request)), req.Actor
 	hold, opErr := f.hold, f.opErr

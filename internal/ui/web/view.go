@@ -40,9 +40,6 @@ type summaryItem struct {
 	Tone, Label, Text string
 }
 
-// Spans returns the text with its commands marked.
-func (i summaryItem) Spans() []textSpan { return splitCommands(i.Text, nil) }
-
 type failoverView struct {
 	At       time.Time
 	From, To string
@@ -88,7 +85,7 @@ func buildOverview(s api.Status, events []api.Event, samples []api.Sample, now t
 	}
 	v := overviewPage{
 		Cluster: s.Cluster, SeenBy: s.SeenBy, At: s.At, Tone: pageTone(s),
-		Writes: answerWrites(s), ToDo: buildToDo(s, names), NothingToDo: s.Health == api.Healthy,
+		Writes: answerWrites(s), ToDo: buildToDo(s, names), NothingToDo: pageTone(s) == "healthy",
 		Health: healthTitle(s.Health), Verdict: s.Verdict,
 		Facts: buildSummary(s), ReadWrite: buildEndpoints(s, s.ReadWrite), ReadOnly: buildEndpoints(s, s.ReadOnly), Events: events,
 		Floating: s.Floating,
