@@ -9,6 +9,7 @@ import (
 	"pgha/internal/node/programs"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
+	"pgha/supervisor"
 )
 
 // This file has the reactor's pure decisions about the local PostgreSQL and Patroni; reactor.go observes and acts.
@@ -200,10 +201,11 @@ type patroniObservation struct {
 	stoppedFor time.Duration // by a signal
 	leaseAge   time.Duration // since it last renewed its etcd lease; 0 = unknown
 	loopWait   time.Duration
-	quorumFor  time.Duration // how long etcd has answered this node continuously
-	hung       bool          // PostgreSQL hangs
-	starved    bool          // Patroni waits for CPU time
-	remote     bool          // outside the active site
+	quorumFor  time.Duration          // how long etcd has answered this node continuously
+	hung       bool                   // PostgreSQL hangs
+	starved    bool                   // Patroni waits for CPU time
+	remote     bool                   // outside the active site
+	lastExit   *supervisor.ExitStatus // of the previous process, if any
 }
 
 // maxLeaseAge is longer on a remote node, where one loop may log in to the primary several times.
@@ -223,6 +225,16 @@ func (o patroniObservation) timeUntilLate() time.Duration {
 		return 0
 	}
 	return o.maxLeaseAge() - o.loopWait - o.leaseAge
+}
+
+// decideLeaseRenewal decides whether pgha renews the lease of the primary's Patroni, which must not lose the leader key for lack of
+// CPU time. On a busy host, a Patroni that fails at each start waits for a CPU too. Its key must expire, so that a replica takes over.
+func decideLeaseRenewal(o patroniObservation) bool {
+	lastStartFailed := o.lastExit != nil && o.lastExit.Code > 0 && o.lastExit.Ran < programs.StartTimeout
+	if lastStartFailed && o.uptime < programs.StartTimeout {
+		return false
+	}
+	return o.running && o.starved && o.leaseAge > o.maxLeaseAge()
 }
 
 // decidePatroni decides whether to kill and restart Patroni, which does not affect PostgreSQL. A stopped process justifies that,

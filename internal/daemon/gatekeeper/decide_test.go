@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pgha/internal/pg/postgres"
+	"pgha/supervisor"
 )
 
 const ms = time.Millisecond
@@ -141,6 +142,30 @@ func TestStandbyTracker(t *testing.T) {
 	want(step(0, true, false), standbyNone, "commits go on")
 	if len(w.observe(postgres.Probe{At: at + ms, Kind: postgres.Primary, SyncWaiting: 1}, true, nil)) != 0 || len(w.byName) != 0 {
 		t.Error("one that is not a synchronous standby any more is still watched")
+	}
+}
+
+func TestDecideLeaseRenewal(t *testing.T) {
+	failedStart := &supervisor.ExitStatus{Known: true, Code: 1, Ran: time.Second}
+	for _, tc := range []struct {
+		name   string
+		change func(*patroniObservation)
+		renew  bool
+	}{
+		{"starved and late", func(*patroniObservation) {}, true},
+		{"punctual", func(o *patroniObservation) { o.leaseAge = time.Second }, false},
+		{"hung", func(o *patroniObservation) { o.starved = false }, false},
+		{"not running", func(o *patroniObservation) { o.running = false }, false},
+		{"after a failed start", func(o *patroniObservation) { o.lastExit = failedStart }, false},
+		{"long after a failed start", func(o *patroniObservation) { o.lastExit, o.uptime = failedStart, time.Hour }, true},
+		{"after one crash", func(o *patroniObservation) { o.lastExit = &supervisor.ExitStatus{Code: 1, Ran: time.Hour} }, true},
+		{"after a signal", func(o *patroniObservation) { o.lastExit = &supervisor.ExitStatus{Code: -1, Ran: time.Second} }, true},
+	} {
+		o := patroniObservation{running: true, starved: true, uptime: time.Second, leaseAge: 20 * time.Second, loopWait: 5 * time.Second}
+		tc.change(&o)
+		if got := decideLeaseRenewal(o); got != tc.renew {
+			t.Errorf("%s: %v, want %v", tc.name, got, tc.renew)
+		}
 	}
 }
 

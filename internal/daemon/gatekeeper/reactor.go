@@ -234,8 +234,9 @@ func (r *reactor) newPatroniCheck(ctx context.Context) func() {
 		}
 		isSuspect := o.isLate() || st.Health.Err != "" // the supervisor needs the samples too
 		o.starved = isSuspect && r.g.host.Programs.SamplePatroniStarved()
-		if o.starved && o.leaseAge > o.maxLeaseAge() && r.g.IsPrimary() {
-			renewPatroniLease(ctx, r.g.n) // a Patroni that is spared must not lose the leader key instead
+		o.lastExit = st.LastExit
+		if decideLeaseRenewal(o) && r.g.IsPrimary() {
+			renewPatroniLease(ctx, r.g.n)
 			o.leaseAge = 0
 		}
 		if restart, reason := decidePatroni(o); restart && ctx.Err() == nil {
