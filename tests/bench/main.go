@@ -204,7 +204,8 @@ func run(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return errors.Join(err, context.Cause(ctx))
 	}
-	return errors.Join(err, p.publish(o, err == nil), p.checkHeadlines(o.profile), p.checkQuietGoals(), p.checkPathGoals(), p.checkRateGoals())
+	publishErr := p.publish(o, err == nil)
+	return errors.Join(err, publishErr, p.checkHeadlines(o.profile), p.checkQuietGoals(), p.checkPathGoals(), p.checkRateGoals())
 }
 
 // systemNames are in the order in which they take turns.
