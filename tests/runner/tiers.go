@@ -28,8 +28,9 @@ var (
 	aloneTests = []string{"TestDrillAccuracy", "TestHostPauseWait", "TestEveryCPUFault"}
 	// kernelTests boot an emulated machine.
 	kernelTests = []string{"tests/kernels"}
-	// debian12Tests cannot run on a later system, because they replace a part of it with that of Debian 13.
-	debian12Tests = []string{"TestCollationOfAnotherRelease"}
+	// debian12Tests cannot run on a later system. The first replaces a part of it with that of Debian 13. The second needs two minor
+	// versions of PostgreSQL, and each point release of a current Debian removes the older one.
+	debian12Tests = []string{"TestCollationOfAnotherRelease", "TestMinorUpdate"}
 	// faultTests inject every fault that does not starve other tests.
 	faultTests  = []string{"TestFailover", "TestEveryFault", "TestEverySiteFault", "TestForcedFailoverAfterRollback"}
 	poolerTests = []string{"TestPooledClients", "TestPoolerOfRelease", "internal/pg/pgbouncer"}

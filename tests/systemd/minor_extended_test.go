@@ -32,6 +32,7 @@ type minorSuite struct {
 
 func TestMinorUpdate(t *testing.T) {
 	ms := &minorSuite{server: "postgresql-" + machine.PostgresMajor()}
+	ms.oldest, ms.newest = offeredVersions(t, ms.server)
 	boot := func(t *testing.T) []*machine.Machine {
 		ms.ready = false
 		return ms.boot(t)
@@ -47,6 +48,20 @@ func TestMinorUpdate(t *testing.T) {
 		}},
 		{"by hand", ms.ensureOldVersion, ms.testUpdateByHand},
 	})
+}
+
+func offeredVersions(t *testing.T, name string) (oldest, newest string) {
+	out, err := exec.CommandContext(t.Context(), "apt-cache", "madison", name).Output()
+	clustertest.Must(t, err)
+	var versions []string
+	for line := range strings.Lines(string(out)) {
+		versions = append(versions, strings.Fields(line)[2])
+	}
+	versions = slices.Compact(versions)
+	if len(versions) < 2 {
+		t.Fatalf("apt must offer two versions of %s, but has %v: use SYSTEM=bookworm", name, versions)
+	}
+	return versions[len(versions)-1], versions[0]
 }
 
 // provide copies the packages of one version to a directory on all hosts.
@@ -71,12 +86,6 @@ func (ms *minorSuite) provide(t *testing.T, version, dir string) {
 func (ms *minorSuite) ensureOldVersion(t *testing.T) {
 	ctx := timeoutContext(t, 10*time.Minute)
 	if !ms.ready {
-		out, err := exec.CommandContext(ctx, "apt-cache", "madison", ms.server).Output()
-		lines := strings.Split(strings.TrimSpace(string(out)), "\n")
-		if err != nil || len(lines) < 2 {
-			t.Fatalf("apt must offer two versions of %s: %v\n%s", ms.server, err, out)
-		}
-		ms.newest, ms.oldest = strings.Fields(lines[0])[2], strings.Fields(lines[len(lines)-1])[2]
 		ms.ensureSettled(t)
 		ms.provide(t, ms.oldest, "/opt/minor/old")
 		ms.provide(t, ms.newest, "/opt/minor/new")
