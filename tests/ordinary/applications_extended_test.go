@@ -15,6 +15,12 @@ func TestHealthyApplications(t *testing.T) {
 	c := clustertest.New(t, bin, "--profile=fast")
 	c.Setup(t, func(t *testing.T) {
 		c.MustRun(t, "n1", "config", "set", "--yes", "--restart", "postgresql.max_connections=300")
+		// This is the limit of Debian's kernels. With that of newer ones, the buffers of HAProxy and PgBouncer can take a batch job's
+		// whole load, so that its send never blocks.
+		for _, node := range []string{"n1", "n2"} {
+			_, err := c.Host(node).Run(t.Context(), "sysctl", "-w", "net.ipv4.tcp_rmem=4096 131072 6291456")
+			clustertest.Must(t, err)
+		}
 	})
 	for _, pooler := range []string{"off", "transaction"} {
 		c.Scenario(t, "pooler="+pooler, func(t *testing.T) {
