@@ -3,8 +3,11 @@
 package faults
 
 import (
+	"fmt"
 	"slices"
 	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
 )
@@ -113,4 +116,19 @@ func (r *trial) waitUnreachable(observer, peer string) {
 		return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == peer && !m.Reachable })
 	})
 	r.must(err)
+}
+
+// awaitLockExpiry waits for the cluster lock of an interrupted operation, which would refuse the next trial's operation.
+func (r *trial) awaitLockExpiry() {
+	r.Helper()
+	client, err := r.newEtcdClient(r.primary)
+	r.must(err)
+	defer func() { _ = client.Close() }()
+	r.waitFor("the expiry of the cluster lock", func() error {
+		locks, err := client.Get(timeoutContext(r.T, 5*time.Second), "/pgha-operation/", clientv3.WithPrefix())
+		if err == nil && locks.Count > 0 {
+			return fmt.Errorf("it is held by %s", locks.Kvs[0].Value)
+		}
+		return err
+	})
 }

@@ -63,6 +63,7 @@ func loseSwitchoverTarget(r *trial) {
 	r.waitForWriteOn(r.primary)
 	r.powerOn(r.replica)
 	r.waitFor("the reset of recovery_end_command", func() error { return alterSystem("RESET recovery_end_command") })
+	r.awaitLockExpiry()
 }
 
 // awaitLosslessFailover waits until host is the primary, and checks the record of that failover.
