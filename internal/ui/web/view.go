@@ -83,9 +83,10 @@ func buildOverview(s api.Status, events []api.Event, samples []api.Sample, now t
 	for _, m := range s.Members {
 		names = append(names, m.Name)
 	}
+	tone := pageTone(s)
 	v := overviewPage{
-		Cluster: s.Cluster, SeenBy: s.SeenBy, At: s.At, Tone: pageTone(s),
-		Writes: answerWrites(s), ToDo: buildToDo(s, names), NothingToDo: pageTone(s) == "healthy",
+		Cluster: s.Cluster, SeenBy: s.SeenBy, At: s.At, Tone: tone,
+		Writes: answerWrites(s), ToDo: buildToDo(s, names), NothingToDo: tone == "healthy",
 		Health: healthTitle(s.Health), Verdict: s.Verdict,
 		Facts: buildSummary(s), ReadWrite: buildEndpoints(s, s.ReadWrite), ReadOnly: buildEndpoints(s, s.ReadOnly), Events: events,
 		Floating: s.Floating,
