@@ -464,7 +464,9 @@ func (s *endpointSuite) tryLogin(t *testing.T, port uint16, identity caller, l l
 	if l.plaintext {
 		cfg.TLSConfig = nil
 	}
-	if port == 5442 { // open to members only
+	// Only members may rewind. If the node is the primary, the bypass shows PostgreSQL the client's own address.
+	isRewind := port == 5432 && l.user == "rewinder" && identity == patroniCert
+	if port == 5442 || isRewind { // 5442 is open to members only
 		cfg.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			return s.c.Host(s.peer).Dial(ctx, network, addr)
 		}
