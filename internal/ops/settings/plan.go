@@ -114,8 +114,9 @@ func (m *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 // checkMembers refuses settings that the cluster's members cannot follow: values that an older node lacks, and strict mode if no commit
 // could ever be acknowledged.
 func checkMembers(before, next cluster.Settings, w node.World) error {
-	if next.Strict && !before.Strict && len(w.DataAddrs()) < 2 {
-		return errors.New("strict=on would make all writes wait, because the cluster has one data node: add another with pgha token create")
+	if next.Strict && !before.Strict && len(w.DataNodesIn(next.ActiveSite())) < 2 { // a remote node confirms no commit
+		return errors.New("strict=on would make all writes wait, because the primary's site has one data node: " +
+			"add another with pgha token create")
 	}
 	if change := config.NeedsOneVersion(before, next); change != "" {
 		if err := node.RequireOneVersion(w.Members); err != nil {

@@ -44,10 +44,11 @@ func (m *Manager) warnOfHostEvents(p *plan) {
 func (m *Manager) warnOfUpdateWindow(p *plan) {
 	changed := p.next.UpdateWindow != "" && p.next.UpdateWindow != p.before.UpdateWindow
 	w := m.World()
-	if changed && (len(w.Members) < 3 || len(w.DataAddrs()) < 2) {
+	local := len(w.DataNodesIn(p.next.ActiveSite()))
+	if changed && (len(w.Members) < 3 || local < 2) {
 		p.Warnings = append(p.Warnings, "the maintenance window starts only in a healthy cluster, which needs two data nodes and a third node")
 	}
-	if p.next.UpdateWindow != "" && p.next.Strict && (changed || !p.before.Strict) && len(w.DataAddrs()) <= 2 {
+	if p.next.UpdateWindow != "" && p.next.Strict && (changed || !p.before.Strict) && local <= 2 {
 		p.Warnings = append(p.Warnings, "in strict mode the maintenance window reboots no data node, and writes wait while the replica restarts")
 	}
 }

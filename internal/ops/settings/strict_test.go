@@ -16,6 +16,8 @@ func TestStrictIsRefusedWhereItCannotWork(t *testing.T) {
 		return cluster.Member{Name: addr, Role: cluster.RoleData, Addr: netip.MustParseAddr(addr), Version: version}
 	}
 	n1, n2, old := member("10.0.0.1", api.Version), member("10.0.0.2", api.Version), member("10.0.0.2", "v0.1.0")
+	remote := n2
+	remote.Site = "west"
 	for _, c := range []struct {
 		members []cluster.Member
 		async   bool
@@ -24,6 +26,7 @@ func TestStrictIsRefusedWhereItCannotWork(t *testing.T) {
 		{[]cluster.Member{n1, n2}, false, ""},
 		{[]cluster.Member{n1, n2}, true, "set one of them to off"},
 		{[]cluster.Member{n1}, false, "pgha token create"},
+		{[]cluster.Member{n1, remote}, false, "pgha token create"},
 		{[]cluster.Member{n1, old}, false, "pgha upgrade"},
 	} {
 		next := cluster.Settings{Profile: "fast", Strict: true, Async: c.async}
