@@ -38,14 +38,14 @@ func initCommand() *cli.Command {
 			&cli.StringFlag{Name: "store", Usage: "with --restore-file: the `STORE` to which the backups were moved or copied"},
 			&cli.StringFlag{Name: "store-time",
 				Usage: "with --restore-file: read a versioned repository as it was at `TIME`, before its backups were deleted"},
-			&cli.StringFlag{Name: "key-file", Usage: "with --restore: read the repository's current access key (S3: " +
+			&cli.StringFlag{Name: "key-file", Usage: "with --restore-file: read the repository's current access key (S3: " +
 				"ID:SECRET) from `FILE`",
 				DefaultText: "from the recovery key"},
 			&cli.BoolFlag{Name: "identity", Usage: "with --restore-file: use this Azure VM's managed identity for the repository"},
 			&cli.StringFlag{Name: "client-id", Usage: "with --identity: the identity's client `ID`, if the VM has several"},
-			&cli.StringFlag{Name: "to", Usage: "with --restore: the `TIME` to restore to, such as \"2026-12-21 14:02:59+00\"",
+			&cli.StringFlag{Name: "to", Usage: "with --restore-file: the `TIME` to restore to, such as \"2026-12-21 14:02:59+00\"",
 				DefaultText: "the newest state"},
-			&cli.StringFlag{Name: "as", Usage: "with --restore: create an independent copy named `NAME`; the original may keep running"},
+			&cli.StringFlag{Name: "as", Usage: "with --restore-file: create an independent copy named `NAME`; the original may keep running"},
 			&cli.BoolFlag{Name: "backups", Usage: "keep backups on the data nodes' own disks as soon as there are two",
 				DefaultText: "true, except with --adopt or --no-service"},
 			&cli.BoolFlag{Name: "no-backups", Usage: "disable backups until pgha backup on"},
@@ -70,7 +70,7 @@ func runInit(c *cli.Context, s *setup.Setup) error {
 		return runInitRestore(c, s)
 	}
 	if c.IsSet("to") || c.IsSet("as") || c.IsSet("key-file") {
-		return errors.New("--to, --as and --key-file require --restore KEY: a new cluster has no backups")
+		return errors.New("--to, --as and --key-file require --restore-file: a new cluster has no backups")
 	}
 	if c.IsSet("identity") || c.IsSet("client-id") {
 		return errors.New("--identity and --client-id need --restore-file: for a new cluster, pass them to pgha backup on STORE")

@@ -55,7 +55,7 @@ func decideRecover(o recoverObservation) string {
 	case o.witness:
 		return fmt.Sprintf("this is a witness: it has no data and cannot decrypt the cluster's secrets. "+
 			"Run the command on a data node (%s). If no data node is left, restore the cluster from its backups on a new host: "+
-			"pgha init --restore KEY",
+			"pgha init --restore-file FILE",
 			strings.Join(o.dataNodes, ", "))
 	case o.outOfService != "" && !(o.diskRolledBack && o.req.AllowDataLoss):
 		// The exception is for a cluster in which every disk was rolled back.
