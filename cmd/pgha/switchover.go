@@ -11,9 +11,9 @@ import (
 	"pgha/api"
 )
 
-// shortTimeoutFlag bounds the wait for the result of a short operation.
+// shortTimeoutFlag bounds a short operation.
 var shortTimeoutFlag = &cli.DurationFlag{Name: "timeout", Value: 2 * time.Minute,
-	Usage: "stop waiting after this long; the operation continues"}
+	Usage: "give up after this long; a change that has begun may still take effect"}
 
 func switchoverCommand() *cli.Command {
 	return &cli.Command{
