@@ -99,7 +99,7 @@ type Spec struct {
 
 	// Health, if not nil, is called every HealthEvery while the child runs and must honor its context, which expires after
 	// HealthTimeout. After HealthFailures consecutive failures the child counts as hung and is killed and restarted. Until the
-	// first success, for at most HealthGrace, failures are shown but not counted.
+	// first success, for at most HealthGrace, failures are shown but not counted. A call that has timed out may overlap the next.
 	Health         func(ctx context.Context) error
 	HealthEvery    time.Duration
 	HealthTimeout  time.Duration

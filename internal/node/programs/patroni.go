@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -81,20 +82,23 @@ func classifyPatroniExit(e supervisor.ExitStatus) supervisor.Verdict {
 
 // patroniHealthCheck returns a check that calls probePatroni, less often while the cluster is idle.
 func (m *Manager) patroniHealthCheck() func(context.Context) error {
-	var lastHealthy time.Time
-	var lastPID int
+	type success struct {
+		pid int
+		at  time.Time
+	}
+	var last atomic.Pointer[success] // a check that has timed out may overlap the next one
 	return func(ctx context.Context) error {
 		pid := m.Patroni.Status().PID
-		if pid == lastPID && !m.n.Pacer.IsDue(node.LivenessInterval, lastHealthy) {
+		if s := last.Load(); s != nil && s.pid == pid && !m.n.Pacer.IsDue(node.LivenessInterval, s.at) {
 			return nil
 		}
-		lastPID = pid
+		last.Store(nil)
 		start := time.Now()
-		err := m.probePatroni(ctx)
-		if lastHealthy = start; err != nil {
-			lastHealthy = time.Time{}
+		if err := m.probePatroni(ctx); err != nil {
+			return err
 		}
-		return err
+		last.Store(&success{pid: pid, at: start})
+		return nil
 	}
 }
 
