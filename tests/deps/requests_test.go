@@ -36,23 +36,7 @@ type guard struct {
 }
 
 // guards has an entry for each addition that the released version rejects. The test prints the key.
-var guards = map[string]guard{
-	"task look-at-past .to.position":    {"restore.parseRequest", "RequireOneVersion"},
-	"task look-at-restore .to.position": {"restore.parseRequest", "RequireOneVersion"},
-	"task prepare-restore .to.position": {"restore.parseRequest", "RequireOneVersion"},
-	"task show-past .position":          {"restore.parseRequest", "RequireOneVersion"},
-
-	"task try-settings at POST /v1/settings/try .settings.no_pool_reset": {"settings.checkMembers", "RequireOneVersion"},
-
-	"route GET /v1/rewind":        {"assets/launcher/pgha_damage.py", "NOT_FOUND"},
-	"task restore-database":       {"restore.checkDatabase", "RequireOneVersion"},
-	"task probe-data":             {"integrity.exclusionReason", "Version"},
-	"task scan-data":              {"integrity.exclusionReason", "Version"},
-	"task scan-data-progress":     {"integrity.exclusionReason", "Version"},
-	"task pooler-needs":           {"programs.AskPoolerNeeds", "knowsOnlyFormerLookup"},
-	"task top-history":            {"sessions.askDataNodes", "failures"},
-	"route POST /v1/disk-failure": {"node.sendDiskNotice", "runs an older version"},
-}
+var guards = map[string]guard{}
 
 func TestReleaseAcceptsRequests(t *testing.T) {
 	if *releaseCommit != "" {

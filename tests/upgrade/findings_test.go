@@ -8,36 +8,29 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/ui/doctor"
 	"pgha/tests/testbed"
 )
 
 var findingCodes = []api.Code{api.CodeInvalidIndex, api.CodeSequenceExhausted}
 
-// addFindings leaves faults of the application that only the new version reports. They must not hold up the upgrade, the join or the
-// first switchover. They are then acknowledged, which must outlast the second switchover.
-func (u *upgradeSuite) addFindings(t *testing.T) feature {
+// addAcknowledgedFindings acknowledges faults of the application with the release. The upgraded cluster must still find them, and
+// stay healthy with either primary.
+func (u *upgradeSuite) addAcknowledgedFindings(t *testing.T) feature {
+	t.Helper()
+	primary := u.AwaitHealthy(t).Leader
+	u.causeFindings(t)
+	u.awaitFindings(t, primary, api.Degraded)
+	u.acknowledgeFindings(t, primary)
+	return feature{afterSwitchover: func(t *testing.T, primary string) { u.awaitFindings(t, primary, api.Healthy) }}
+}
+
+func (u *upgradeSuite) causeFindings(t *testing.T) {
 	t.Helper()
 	u.Query(t, "n1", `CREATE TABLE tickets (id serial PRIMARY KEY, seat int);
 		SELECT setval('tickets_id_seq', 1800000000);
 		INSERT INTO tickets (seat) VALUES (1), (1)`)
 	u.MustFail(t, "n1", []string{"psql", "-d", testbed.AppDatabase, "-c", "CREATE UNIQUE INDEX CONCURRENTLY ON tickets (seat)"},
 		"is duplicated")
-	acknowledged := false
-	return feature{
-		afterUpgrade: func(t *testing.T) {
-			u.awaitFindings(t, u.awaitNoFault(t).Leader, api.Degraded)
-			u.AwaitFinding(t, "n1", "application", doctor.Warning, "tickets_id_seq", "bigint")
-		},
-		afterSwitchover: func(t *testing.T, primary string) {
-			if !acknowledged {
-				u.awaitFindings(t, primary, api.Degraded)
-				u.acknowledgeFindings(t, primary)
-				acknowledged = true
-			}
-			u.awaitFindings(t, primary, api.Healthy)
-		},
-	}
 }
 
 func (u *upgradeSuite) acknowledgeFindings(t *testing.T, host string) {
@@ -56,7 +49,7 @@ func (u *upgradeSuite) awaitFindings(t *testing.T, primary string, health api.He
 	})
 }
 
-// awaitNoFault is AwaitHealthy for a cluster that may have the findings of addFindings.
+// awaitNoFault is AwaitHealthy for a cluster that may have the findings of causeFindings.
 func (u *upgradeSuite) awaitNoFault(t *testing.T) (status api.Status) {
 	t.Helper()
 	isFault := func(c api.Condition) bool {

@@ -5,6 +5,8 @@ package upgrade
 import (
 	"testing"
 
+	"pgha/api"
+	"pgha/internal/ui/doctor"
 	"pgha/tests/clustertest"
 )
 
@@ -15,6 +17,8 @@ var (
 	secondRelease = release{"5a35754", "v0.2.0-1108-g5a35754", "pgha/api.Version"}
 	// thirdRelease had no bypass, audit log or extension commands.
 	thirdRelease = release{"6448e0e6", "v0.2.0-1855-g6448e0e6", "pgha/api.Version"}
+	// fourthRelease had no findings, and its pooler needed a schema in each database.
+	fourthRelease = release{"d7175009", "v0.4.0-2069-gd7175009", "pgha/api.Version"}
 )
 
 func TestSeamlessUpgradeFromFirstRelease(t *testing.T) {
@@ -40,4 +44,40 @@ func TestSeamlessUpgradeFromThirdRelease(t *testing.T) {
 	backups := u.addBackups(t)
 	floating := u.openFloatingSession(t)
 	u.upgradeSeamlessly(t, stored, remote, floating, notifications, backups)
+}
+
+func TestSeamlessUpgradeFromFourthRelease(t *testing.T) {
+	u := newReleasedCluster(t, fourthRelease, clustertest.TolerantProfile, "--floating="+floatingAddress)
+	remote := u.addRemoteNode(t, fourthRelease)
+	stored := u.populateState(t)
+	notifications := u.addNotifyTarget(t)
+	extension := u.addExtension(t, stored)
+	audit := u.enableAudit(t, stored)
+	backups := u.addBackups(t)
+	findings := u.addFindings(t)
+	floating := u.openFloatingSession(t)
+	bypass := u.openBypassedSession(t)
+	u.upgradeSeamlessly(t, stored, remote, floating, bypass, notifications, extension, audit, backups, findings)
+}
+
+// addFindings leaves faults of the application that only the new version reports. They must not hold up the upgrade, the join or the
+// first switchover. They are then acknowledged, which must outlast the second switchover.
+func (u *upgradeSuite) addFindings(t *testing.T) feature {
+	t.Helper()
+	u.causeFindings(t)
+	acknowledged := false
+	return feature{
+		afterUpgrade: func(t *testing.T) {
+			u.awaitFindings(t, u.awaitNoFault(t).Leader, api.Degraded)
+			u.AwaitFinding(t, "n1", "application", doctor.Warning, "tickets_id_seq", "bigint")
+		},
+		afterSwitchover: func(t *testing.T, primary string) {
+			if !acknowledged {
+				u.awaitFindings(t, primary, api.Degraded)
+				u.acknowledgeFindings(t, primary)
+				acknowledged = true
+			}
+			u.awaitFindings(t, primary, api.Healthy)
+		},
+	}
 }

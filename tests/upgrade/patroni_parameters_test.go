@@ -12,10 +12,10 @@ import (
 	"pgha/tests/testbed"
 )
 
-// A library that was set with patronictl under the release must stay in effect, although Patroni no longer takes it from etcd.
+// A library that was set with patronictl under 0.4.0 must stay in effect, although Patroni no longer takes it from etcd.
 func TestUpgradeKeepsParametersOfPatronictl(t *testing.T) {
 	const patroniFile = "/var/lib/pgha/patroni/patroni.yml"
-	u := newReleasedCluster(t, latestRelease, clustertest.TolerantProfile)
+	u := newReleasedCluster(t, fourthRelease, clustertest.TolerantProfile)
 	_, err := u.Host("n1").Run(timeoutContext(t, waitTimeout), "/usr/bin/patronictl", "-c", patroniFile, "edit-config", "--force",
 		"-p", "session_preload_libraries=auto_explain")
 	clustertest.Must(t, err)

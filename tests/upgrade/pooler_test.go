@@ -13,10 +13,10 @@ import (
 	"pgha/tests/testbed"
 )
 
-// TestPoolerOfRelease follows the release's schemas through mixed versions, the complete upgrade and a downgrade. It cannot share the
+// TestPoolerOfRelease follows the schemas of 0.4.0 through mixed versions, the complete upgrade and a downgrade. It cannot share the
 // cluster of TestReleased, whose sessions must reach PostgreSQL without a pooler.
 func TestPoolerOfRelease(t *testing.T) {
-	u := newReleasedCluster(t, latestRelease, clustertest.TolerantProfile)
+	u := newReleasedCluster(t, fourthRelease, clustertest.TolerantProfile)
 	u.MustRun(t, "n1", "db", "create", "--owner", testbed.AppUser, "private")
 	u.MustRun(t, "n1", "config", "set", "--yes", "pooler=transaction")
 	old := u.AwaitHealthy(t).Leader
@@ -55,8 +55,8 @@ func TestPoolerOfRelease(t *testing.T) {
 	u.AwaitHealthy(t)
 
 	t.Log("all nodes run the release again")
-	u.MustRun(t, first, "upgrade", "--yes", "--allow-older", "--binary", u.binaryPath(latestRelease.version))
-	u.waitForVersions(t, first, allNodesAt(latestRelease.version))
+	u.MustRun(t, first, "upgrade", "--yes", "--allow-older", "--binary", u.binaryPath(fourthRelease.version))
+	u.waitForVersions(t, first, allNodesAt(fourthRelease.version))
 	u.awaitFormerSchema(t, first, "private", true)
 	checkLogins()
 }

@@ -8,7 +8,7 @@ import (
 	"pgha/tests/clustertest"
 )
 
-var latestRelease = release{"d7175009", "v0.4.0-2069-gd7175009", "pgha/api.Version"}
+var latestRelease = release{"1d38600a", "v0.5.0-2344-g1d38600a", "pgha/api.Version"}
 
 // TestReleased upgrades a cluster of the released version under writes. The released binary creates all of its state. One cluster
 // serves every assertion, because CPU time limits make test.
@@ -20,7 +20,7 @@ func TestReleased(t *testing.T) {
 	extension := u.addExtension(t, stored)
 	audit := u.enableAudit(t, stored)
 	backups := u.addBackups(t)
-	findings := u.addFindings(t)
+	findings := u.addAcknowledgedFindings(t)
 	floating := u.openFloatingSession(t)
 	bypass := u.openBypassedSession(t)
 	u.upgradeSeamlessly(t, stored, remote, floating, bypass, notifications, extension, audit, backups, findings)
