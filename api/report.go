@@ -148,6 +148,8 @@ type Report struct {
 	Unlogged postgres.UnloggedTables `json:"unlogged,omitzero"`
 	// HostEvent is the most urgent maintenance notice for the host, if any.
 	HostEvent *HostEvent `json:"host_event,omitempty"`
+	// Claims declare what the node's copies and backups need.
+	Claims []Claim `json:"claims,omitempty"`
 }
 
 // PartEtcdData prefixes the problem of a node whose etcd data has diverged.

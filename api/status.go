@@ -197,6 +197,8 @@ type MemberStatus struct {
 	ReplayStalledSeconds int `json:"replay_stalled_seconds,omitempty"`
 	// HostEvent is the most urgent maintenance notice for the host, if any.
 	HostEvent *HostEvent `json:"host_event,omitempty"`
+	// Claims declare what the member's copies and backups need.
+	Claims []Claim `json:"claims,omitempty"`
 	// Data has the last verification and the known damage of a data node, also while the node is down.
 	Data DataState `json:"data,omitzero"`
 }

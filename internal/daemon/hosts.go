@@ -93,7 +93,7 @@ func (d *Daemon) backupHost() backup.Host {
 		},
 		State: d.recovery.ExportBundle, Generation: d.selfFence.Generation, ObserveGeneration: d.selfFence.ObserveGeneration,
 		Executable: d.image.Installed, CanBackUpReplica: true,
-		Install: d.programs.InstallPgBackRest,
+		Install: d.programs.InstallPgBackRest, OlderClaims: restore.OlderClaims,
 		DatabaseSize: func(ctx context.Context) (size int64, err error) {
 			self, err := d.Member(d.Config.Name)
 			if err != nil {

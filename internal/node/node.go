@@ -42,6 +42,7 @@ type Node struct {
 	wake    chan struct{} // wakes the reconciler
 	events  eventQueue
 	known   knownStateCache
+	claims  claimList
 
 	generations atomic.Pointer[Generations]
 

@@ -73,6 +73,15 @@ func (s Space) Level() Level {
 	return AboutToFill
 }
 
+// Margin returns the free space that keeps the disk from a worse level than limit, which is [Roomy] or [Low].
+func (s Space) Margin(limit Level) uint64 {
+	roomy := min(s.Total-s.Total/100*LowPercent+1, AmpleBytes)
+	if limit == Roomy {
+		return roomy
+	}
+	return min(s.Reserve(), roomy)
+}
+
 // MeasureLasting is like [Measure], but on a disk above [WarnPercent] it counts the temporary files of a data directory as free.
 func MeasureLasting(path, dataDir string) Space {
 	before := Measure(path)

@@ -1,4 +1,4 @@
-// Package diskspace warns of a data node's filling disks, and cancels the queries whose temporary files are about to fill one.
+// Package diskspace warns of a data node's filling disks, and cancels the queries and the scratch copies that are about to fill one.
 // These are the mildest responses. Packages backup and gatekeeper have the others: deletions and a switchover.
 package diskspace
 

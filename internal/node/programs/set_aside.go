@@ -9,10 +9,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pgha/internal/base/diskuse"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
-	"pgha/internal/model/config"
+	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/supervisor"
 )
@@ -29,7 +30,7 @@ type setAsideObservation struct {
 	owner                 bool   // this node owns the gate
 	dir                   string
 	info                  patroni.DataDirInfo
-	need, free            uint64
+	need, free, total     uint64
 	parentReadOnly        bool // for this daemon
 	mountPoint            bool // dir is a mount point for this daemon
 	discard               bool // delete the data in place
@@ -37,8 +38,7 @@ type setAsideObservation struct {
 
 // decideSetAside returns an error if this node's data may not be moved aside or deleted.
 func decideSetAside(o setAsideObservation) error {
-	// Add a margin for the WAL that accumulates during the copy.
-	need := o.need + o.need/10
+	noRoom := node.AdmitCopy(diskuse.Space{Free: o.free, Total: o.total}, o.need, diskuse.Roomy)
 	switch {
 	case o.owner || o.leader == o.self:
 		return cluster.Errorf(cluster.CodeConflict, "%s is the primary: its data stays where it is", o.self)
@@ -61,11 +61,10 @@ func decideSetAside(o setAsideObservation) error {
 		return cluster.Errorf(cluster.CodeConflict,
 			"%s cannot move its data aside, because %s is a mount point: repeat with --discard, which deletes its contents"+discardRisk,
 			o.self, o.dir)
-	case o.free < need:
+	case noRoom != nil:
 		return cluster.Errorf(cluster.CodeConflict,
-			"%s has too little free space for a second copy: it needs %s and has %s in %s: free some, or repeat with --discard, "+
-				"which deletes the old data first"+discardRisk,
-			o.self, config.FormatBytes(need), config.FormatBytes(o.free), filepath.Dir(o.dir))
+			"%s has too little free space in %s: %s; or repeat with --discard, which deletes the old data first"+discardRisk,
+			o.self, filepath.Dir(o.dir), noRoom)
 	}
 	return nil
 }
@@ -104,13 +103,14 @@ func (m *Manager) clearDataDir(ctx context.Context, size uint64, primary string,
 	if err != nil {
 		return "", err
 	}
-	free, _, err := host.DiskFree(filepath.Dir(dir))
+	free, total, err := host.DiskFree(filepath.Dir(dir))
 	if err != nil {
 		return "", err
 	}
 	o := setAsideObservation{
 		self: m.n.Config.Name, primary: primary, leader: m.n.World().View.Leader, owner: m.host.Gate().Self,
-		dir: dir, info: info, need: size, free: free, parentReadOnly: unix.Access(filepath.Dir(dir), unix.W_OK) != nil, discard: discard,
+		dir: dir, info: info, need: size, free: free, total: total,
+		parentReadOnly: unix.Access(filepath.Dir(dir), unix.W_OK) != nil, discard: discard,
 	}
 	if info.State != patroni.DataDirEmpty { // otherwise dir may not exist
 		o.mountPoint, err = isMountPoint(dir)

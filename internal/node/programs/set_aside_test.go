@@ -15,7 +15,7 @@ import (
 
 func TestDecideSetAside(t *testing.T) {
 	good := setAsideObservation{self: "n2", primary: "n1", leader: "n1", dir: "/data/pg",
-		info: patroni.DataDirInfo{State: patroni.DataDirValid}, need: 100 << 20, free: 110 << 20}
+		info: patroni.DataDirInfo{State: patroni.DataDirValid}, need: 100 << 20, free: 250<<20 + 1, total: 1000 << 20}
 	for name, tc := range map[string]struct {
 		change  func(*setAsideObservation)
 		wantErr string
@@ -41,7 +41,7 @@ func TestDecideSetAside(t *testing.T) {
 		"without a primary, discarded": {change: func(o *setAsideObservation) { o.discard, o.leader = true, "" },
 			wantErr: "no primary n1"},
 		"too little free space": {change: func(o *setAsideObservation) { o.free-- },
-			wantErr: "it needs 110.0 MB and has 110.0 MB in /data"},
+			wantErr: "in /data: the copy takes 100.0 MB and must leave 150.0 MB free"},
 	} {
 		o := good
 		if tc.change != nil {

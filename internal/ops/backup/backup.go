@@ -4,7 +4,8 @@
 // Invariants:
 //
 //   - A backup holds no cluster lock, so it never delays a failover or switchover.
-//   - [decideDeletion] decides every deletion of a backup or of WAL. The last good full backup is never deleted.
+//   - [decideDeletion] decides every deletion of a backup or of WAL. The last good full backup of the current timeline is never
+//     deleted, nor is a backup that a restore has claimed.
 package backup
 
 import (
@@ -40,6 +41,7 @@ type Manager struct {
 	room         repoRoom
 	prepareMu    sync.Mutex // held while creating a node-local repository
 	probeMu      sync.Mutex // held while a repository is tested
+	deleteMu     sync.Mutex // held while backups are chosen for deletion and deleted
 	installing   atomic.Bool
 	blockedUntil atomic.Int64 // archiving is blocked until this long after startedAt; see UnblockShutdown
 }

@@ -32,6 +32,11 @@ type deletionFacts struct {
 	// check and nodes tell of damage that a backup cannot notice.
 	check *api.RestoreCheck
 	nodes []api.DataState
+	// abandoned has the labels of the backups that cannot restore the current timeline.
+	abandoned []string
+	// readers are the claims of all nodes. repoScratch and walScratch are this node's scratch claims on the two disks below.
+	readers                 []reader
+	repoScratch, walScratch []api.Claim
 
 	// The first reason is age.
 	retention time.Duration
@@ -64,27 +69,69 @@ type deletion struct {
 	early bool
 	// discardWAL suspends archiving, so that PostgreSQL deletes WAL that no repository has.
 	discardWAL bool
+	// giveUp is scratch work that must end before anything is deleted.
+	giveUp *api.Claim
+	// keptFor is the work because of which backups stay that would otherwise be deleted.
+	keptFor *api.Claim
 }
 
 // decideDeletion decides every deletion of a backup or of WAL. It chooses the least harmful one that helps; the caller then asks again.
-// The newest full backup, the newest undamaged one, and whatever the last undamaged backup needs are never deleted.
+// The newest full backup and the [deletionFacts.protected] ones are never deleted.
 func decideDeletion(f deletionFacts) deletion {
 	f.backups = decideSuspects(f.backups, f.check, f.nodes...)
 	if fulls := f.expired(); len(fulls) > 0 {
-		return deletion{fulls: fulls}
+		unread, keptFor := f.withoutRead(fulls, false)
+		return deletion{fulls: unread, keptFor: keptFor}
 	}
 	need, level := f.shortfall, f.repoDisk.Level()
-	if level == diskuse.AboutToFill || level == diskuse.Low && f.repoDisk.lowFor >= spikeDuration {
+	isPressed := level == diskuse.AboutToFill || level == diskuse.Low && f.repoDisk.lowFor >= spikeDuration
+	if isPressed {
 		need = max(need, int64(f.repoDisk.Reserve()/minGainDivisor))
 	}
-	if fulls := f.freeing(need); len(fulls) > 0 {
-		return deletion{fulls: fulls, early: true}
+	walIsFull, reposAreFull := f.backlogFillsDisk(), f.lastRepo && level == diskuse.AboutToFill
+	isUrgent := walIsFull || level == diskuse.AboutToFill
+	fulls := f.freeing(need)
+	unread, keptFor := f.withoutRead(fulls, isUrgent)
+	switch {
+	case len(f.repoScratch) > 0 && (reposAreFull || isPressed && len(fulls) > 0):
+		return deletion{giveUp: &f.repoScratch[0]}
+	case len(f.repoScratch) > 0 && len(fulls) > 0: // the next backup can wait for a restore
+		return deletion{keptFor: &f.repoScratch[0]}
+	case len(f.walScratch) > 0 && walIsFull:
+		return deletion{giveUp: &f.walScratch[0]}
+	case len(unread) > 0 && (keptFor == nil || isPressed): // a part would not make the next backup fit
+		return deletion{fulls: unread, early: true}
+	case keptFor != nil && keptFor.Scratch && isUrgent:
+		return deletion{giveUp: keptFor}
 	}
+	return deletion{discardWAL: walIsFull || reposAreFull, keptFor: keptFor}
+}
+
+// withoutRead cuts a list of full backups at the first one that a reader needs, and returns that reader. It prefers one that cannot be
+// given up. In an emergency, a merely presumed claim does not count.
+func (f deletionFacts) withoutRead(fulls []string, isUrgent bool) (unread []string, keptFor *api.Claim) {
+	all := slices.DeleteFunc(slices.Clone(f.backups), func(b pgbackrest.Backup) bool { return !b.Full })
+	for i, label := range fulls {
+		next := all[slices.IndexFunc(all, func(b pgbackrest.Backup) bool { return b.Label == label })+1] // the newest is never listed
+		for _, r := range f.readers {
+			if r.needs(next) && !(r.presumed && isUrgent) && (keptFor == nil || !r.Scratch) {
+				keptFor = &r.Claim
+			}
+		}
+		if keptFor != nil {
+			return fulls[:i], keptFor
+		}
+	}
+	return fulls, nil
+}
+
+// backlogFillsDisk reports whether unarchived WAL must go.
+func (f deletionFacts) backlogFillsDisk() bool {
 	// A database that stops on a full disk is worse than lost WAL; a full backup closes the gap later.
 	walLacksRoom := f.walDisk.Exceeds(diskuse.FullPercent) || f.walDisk.Level() == diskuse.AboutToFill ||
 		f.walDisk.Exceeds(diskuse.LowPercent) && f.walDisk.lowFor >= spikeDuration
 	backlogMatters := f.backlog >= f.walDisk.Total/100*minBacklogPercent
-	return deletion{discardWAL: walLacksRoom && backlogMatters || f.lastRepo && level == diskuse.AboutToFill}
+	return walLacksRoom && backlogMatters
 }
 
 // expired returns the full backups that precede the newest good one from before the retention period.
@@ -92,6 +139,7 @@ func (f deletionFacts) expired() (labels []string) {
 	if f.retention == 0 || f.clock.Suspect() || len(f.backups) == 0 || f.backups[len(f.backups)-1].Damaged {
 		return nil
 	}
+	protected := f.protected()
 	var earlier []string
 	var latest time.Time
 	for i, b := range f.backups {
@@ -102,7 +150,7 @@ func (f deletionFacts) expired() (labels []string) {
 				labels = earlier
 			}
 		}
-		if b.Full && countGoodFulls(f.backups[i+1:]) >= minGoodFulls {
+		if b.Full && countGoodFulls(f.backups[i+1:]) >= minGoodFulls && !slices.Contains(protected, b.Label) {
 			earlier = append(earlier, b.Label)
 		}
 	}
@@ -155,11 +203,17 @@ func (f deletionFacts) freeing(need int64) (labels []string) {
 	return nil
 }
 
-// protected returns the labels of the last undamaged full backup and of the backups that the last undamaged backup needs.
+// protected returns the labels of the last good backups of the current timeline, and of any timeline: an undo may need those.
 func (f deletionFacts) protected() []string {
+	current := slices.DeleteFunc(slices.Clone(f.backups), func(b pgbackrest.Backup) bool { return slices.Contains(f.abandoned, b.Label) })
+	return append(lastGood(current), lastGood(f.backups)...)
+}
+
+// lastGood returns the labels of the last undamaged full backup and of the backups that the last undamaged backup needs.
+func lastGood(backups []pgbackrest.Backup) []string {
 	var full string
 	var needed []string
-	for _, b := range f.backups {
+	for _, b := range backups {
 		if isGoodFull(b) {
 			full = b.Label
 		}

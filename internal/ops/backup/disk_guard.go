@@ -104,12 +104,15 @@ func (m *Manager) guardDisks(ctx context.Context, g *diskGuard, v storedSettings
 		g.listedAt, g.listedLevel = time.Now(), level
 		f = m.observeDisks(g, v, ownsGate())
 	}
-	switch discard := decideDeletion(f).discardWAL; {
+	switch d := decideDeletion(f); {
+	case d.giveUp != nil:
+		m.n.GiveUp(ctx, *d.giveUp)
 	case !ownsGate():
-	case discard && !v.Paused:
+	case d.discardWAL && !v.Paused && !isLastChance: // scratch work has just ended, so the backups are considered first
+	case d.discardWAL && !v.Paused:
 		g.resumeAt = time.Now().Add(roomDelay)
 		m.pauseArchiving(ctx, v, rev, f)
-	case !discard && v.Paused && hasRoomToResume(f) && time.Now().After(g.resumeAt):
+	case !d.discardWAL && v.Paused && hasRoomToResume(f) && time.Now().After(g.resumeAt):
 		m.tryResumeArchiving(ctx, v, rev)
 		g.resumeAt = time.Now().Add(roomDelay)
 	}
@@ -123,6 +126,8 @@ func hasRoomToResume(f deletionFacts) bool {
 // observeDisks measures the disks of this node's repository and, on the primary, of its WAL.
 func (m *Manager) observeDisks(g *diskGuard, v storedSettings, isPrimary bool) (f deletionFacts) {
 	self, dataDir := m.n.Config.Name, m.n.Config.Postgres.DataDir
+	// The claims come first: work that ends after the measurement must not leave its files in it without a claim.
+	f.repoScratch, f.walScratch = m.scratchOnRepoDisk(), m.n.ScratchOn(filepath.Join(dataDir, "pg_wal"))
 	if v.usesLocalRepos() {
 		if v.repoNumber(self) > 0 {
 			f.repoDisk.Space = diskuse.MeasureLasting(localRepoDir(m.n), dataDir)
@@ -142,26 +147,29 @@ func (m *Manager) observeDisks(g *diskGuard, v storedSettings, isPrimary bool) (
 	return f
 }
 
-// reclaimSpace offers this node's backups to [decideDeletion], and reports whether it deleted any. It calls observe after the listing,
-// which can outlast a spike.
+// reclaimSpace offers this node's backups to [decideDeletion], and reports whether it deleted any or gave up work.
 func (m *Manager) reclaimSpace(ctx context.Context, observe func() deletionFacts) bool {
 	engine, repo := m.host.Engine()
 	if engine == nil {
 		return false
 	}
+	m.deleteMu.Lock()
+	defer m.deleteMu.Unlock()
 	info, err := readRepoInfo(ctx, engine, repo)
 	if err != nil {
 		m.n.Log.Warn("the disk is nearly full, and its backups cannot be listed", "err", err)
 		return false
 	}
 	walBefore := m.measureWAL(info.Backups)
-	f := m.withBackups(observe(), info.Backups)
-	f.walBefore = walBefore
-	remaining, err := m.removeBackups(ctx, engine, info.Backups, decideDeletion(f))
+	d, remaining, err := m.applyDeletion(ctx, engine, info.Backups, func() deletionFacts {
+		f := observe()
+		f.walBefore = walBefore
+		return f
+	})
 	if err != nil {
 		m.n.Log.Warn("the disk is nearly full, and its oldest backup cannot be deleted", "err", err)
 	}
-	return len(remaining) < len(info.Backups)
+	return len(remaining) < len(info.Backups) || d.giveUp != nil
 }
 
 // pauseArchiving suspends archiving. The unarchived WAL is lost.

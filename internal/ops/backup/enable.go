@@ -547,7 +547,7 @@ func (m *Manager) checkLocalSpace(ctx context.Context) error {
 	if need := spaceForBackup(size, nil, true); need > int64(free) {
 		return noSpaceError(need, int64(free))
 	}
-	if after := (diskuse.Space{Free: free - uint64(size), Total: total}); after.Level() != diskuse.Roomy {
+	if node.AdmitCopy(diskuse.Space{Free: free, Total: total}, uint64(size), diskuse.Roomy) != nil {
 		err = cluster.Errorf(cluster.CodeConflict, "a backup would nearly fill the disk (%s free): enlarge the disk, "+
 			"or use an off-site repository with pgha backup on STORE",
 			config.FormatBytes(free))

@@ -52,7 +52,33 @@ func (m *Manager) expire(ctx context.Context, engine Engine, backups []pgbackres
 	f := deletionFacts{retention: time.Duration(m.host.Settings().RetentionDays()) * day}
 	survey := m.readClocks(ctx)
 	f.now, f.clock = survey.Times[m.n.Config.Name], survey.Decide(m.n.Config.Name) // the verdict is about this very reading
-	return m.removeBackups(ctx, engine, backups, decideDeletion(m.withBackups(f, backups)))
+	d, remaining, err := m.applyDeletion(ctx, engine, backups, func() deletionFacts { return f })
+	if d.keptFor != nil {
+		m.n.Event(api.EventOperation, m.n.Config.Name, api.ActorPgha, "expired backups are kept, because %s uses them", d.keptFor)
+	}
+	return remaining, err
+}
+
+// applyDeletion offers the backups of a repository to [decideDeletion], deletes those that it chooses, and returns the others. The caller
+// has held deleteMu since it listed them. observe is called again after the slow inquiries, which can outlast a spike.
+func (m *Manager) applyDeletion(
+	ctx context.Context, engine Engine, backups []pgbackrest.Backup, observe func() deletionFacts,
+) (d deletion, remaining []pgbackrest.Backup, err error) {
+	f := m.withBackups(observe(), backups)
+	if d = decideDeletion(f); len(d.fulls) == 0 && d.giveUp == nil {
+		return d, backups, nil
+	}
+	abandoned := m.findAbandoned(ctx, engine, decideSuspects(backups, f.check, f.nodes...))
+	defer m.n.Claim(api.Claim{What: "the deletion of backups", Deletes: true}).Release()
+	readers := m.listReaders(ctx)
+	f = m.withBackups(observe(), backups)
+	f.abandoned, f.readers = abandoned, readers
+	d = decideDeletion(f)
+	if d.giveUp != nil {
+		m.n.GiveUp(ctx, *d.giveUp)
+	}
+	remaining, err = m.removeBackups(ctx, engine, backups, d)
+	return d, remaining, err
 }
 
 // removeBackups deletes the backups that [decideDeletion] chose, and returns those that remain.

@@ -120,6 +120,10 @@ func TestRepositoryLifecycle(t *testing.T) {
 		t.Errorf("the period does not start with the first backup of the tablespace: %+v", s)
 	}
 
+	// A claim on the incremental backup keeps its parent, which a lack of space would delete first.
+	incremental := mustInfo(t, b).Backups[2]
+	claim := n.Claim(api.Claim{Reads: true, Backup: incremental.Label, Repo: incremental.Repo})
+
 	// The next backups pass their checksums, but the node is known to have lost pages. Neither age nor a full disk may cost the good one.
 	must.Succeed(t, os.Truncate(filepath.Join(data, relation), 0))
 	backUp(true)
@@ -128,6 +132,10 @@ func TestRepositoryLifecycle(t *testing.T) {
 	w := n.World()
 	w.Data = map[string]api.DataState{"n1": {Intact: good.Ended, Damage: []datacheck.Finding{{Fault: datacheck.MissingPages}}}}
 	n.SetWorld(w)
+	if b.reclaimSpace(ctx, func() deletionFacts { return deletionFacts{shortfall: 1} }) {
+		t.Errorf("a claimed backup was deleted: %+v", mustInfo(t, b).Backups)
+	}
+	claim.Release()
 	for b.reclaimSpace(ctx, func() deletionFacts {
 		return deletionFacts{retention: day, now: time.Now().Add(100 * day), clock: clocks.Verdict{State: clocks.Confirmed}, shortfall: 1}
 	}) {

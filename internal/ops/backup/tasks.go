@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os/exec"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -78,6 +79,8 @@ type Host struct {
 	FreeSpace func() int64
 	// DatabaseSize returns the size in bytes.
 	DatabaseSize func(context.Context) (int64, error)
+	// OlderClaims infers the claims of a node whose version declares none.
+	OlderClaims func(ctx context.Context, n *node.Node, name string) []api.Claim
 	// State returns the cluster's state and keys for the recovery bundle.
 	State func(context.Context) ([]byte, error)
 	// Generation returns this node's generation. ObserveGeneration receives a generation found in the repository and reports
@@ -191,11 +194,14 @@ func (m *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 	if err := m.backUpIfSpace(ctx, engine, repo, req.Full); err != nil {
 		return api.Backup{}, err
 	}
+	m.deleteMu.Lock()
 	after, err := readRepoInfo(ctx, engine, repo)
 	if err != nil {
+		m.deleteMu.Unlock()
 		return api.Backup{}, err
 	}
 	remaining, expiryErr := m.expire(ctx, engine, after.Backups)
+	m.deleteMu.Unlock()
 	v, _ := m.settings.get()
 	found, _ := m.readContents(ctx, engine, repo, remaining) // the scheduler reports errors and confirms gaps
 	found.gaps = nil
@@ -215,26 +221,24 @@ func (m *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 
 // backUpIfSpace runs the engine's backup. It first deletes the oldest backup if the new one needs that space.
 func (m *Manager) backUpIfSpace(ctx context.Context, engine Engine, repo int, full bool) error {
-	before, err := readRepoInfo(ctx, engine, repo)
-	if err != nil {
-		return err
-	}
 	size, err := m.host.DatabaseSize(ctx)
 	if err != nil {
 		return err
 	}
-	d, err := m.planRoom(before.Backups, spaceForBackup(size, before.Backups, full))
+	before, claim, err := m.claimRoom(ctx, engine, repo, size, full)
 	if err != nil {
 		return err
 	}
-	if _, err := m.removeBackups(ctx, engine, before.Backups, d); err != nil {
-		return err
+	err = engine.Backup(claim.Bind(ctx), repo, full, m.running.setProgress)
+	if err != nil && claim.Err() != nil {
+		defer claim.Release()
+		return errors.Join(claim.Err(), m.removeUnfinished(ctx, engine, repo))
 	}
-	err = engine.Backup(ctx, repo, full, m.running.setProgress)
+	claim.Release()
 	if e, ok := errors.AsType[*pgbackrest.Error](err); ok && !full && e.IsLabelRefused() {
 		return m.backUpIfSpace(ctx, engine, repo, true) // an incremental label begins with that of its base, which no zone changes
 	}
-	if !full && needsFullBackup(err, before.Backups) {
+	if !full && needsFullBackup(err, before) {
 		m.n.Log.Warn("the incremental backup cannot read a block map of an earlier backup: taking a full backup", "err", err)
 		return m.backUpIfSpace(ctx, engine, repo, true)
 	}
@@ -244,17 +248,43 @@ func (m *Manager) backUpIfSpace(ctx context.Context, engine Engine, repo int, fu
 	return nil
 }
 
-// planRoom returns what to delete so that the repository has need bytes free. If only temporary files are in the way, it fails.
-func (m *Manager) planRoom(backups []pgbackrest.Backup, need int64) (deletion, error) {
+// claimRoom makes room for the next backup and claims it. It also returns the earlier backups.
+func (m *Manager) claimRoom(ctx context.Context, engine Engine, repo int, size int64, full bool) ([]pgbackrest.Backup, *node.Claim, error) {
+	m.deleteMu.Lock()
+	defer m.deleteMu.Unlock()
+	info, err := readRepoInfo(ctx, engine, repo)
+	if err != nil {
+		return nil, nil, err
+	}
+	need := spaceForBackup(size, info.Backups, full)
+	_, err = m.planRoom(info.Backups, need, func(f deletionFacts) (deletion, error) {
+		d, _, err := m.applyDeletion(ctx, engine, info.Backups, func() deletionFacts { return f })
+		return d, err
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	return info.Backups, m.n.Claim(api.Claim{What: "the running backup", Bytes: need, Dirs: m.localDirs(), Scratch: true}), nil
+}
+
+// planRoom asks choose what to delete so that the repository has need bytes free. If only temporary files are in the way, it fails.
+func (m *Manager) planRoom(backups []pgbackrest.Backup, need int64, choose func(deletionFacts) (deletion, error)) (deletion, error) {
 	dir, _ := m.repoDir()
+	copies := slices.DeleteFunc(m.scratchOnRepoDisk(), func(c api.Claim) bool { return !c.Reads })
 	temporary := int64(diskuse.ListTemporary(m.n.Config.Postgres.DataDir, dir).Total())
 	free := m.host.FreeSpace()
 	if free < 0 || free >= need {
 		return deletion{}, nil
 	}
-	d := decideDeletion(m.withBackups(deletionFacts{shortfall: need - free - temporary, walBefore: m.measureWAL(backups)}, backups))
-	if len(d.fulls) == 0 {
-		return d, noSpaceError(need, free)
+	f := deletionFacts{shortfall: need - free - temporary, walBefore: m.measureWAL(backups), repoScratch: copies}
+	d, err := choose(m.withBackups(f, backups))
+	switch {
+	case err != nil, len(d.fulls) > 0:
+		return d, err
+	case d.keptFor != nil:
+		return d, cluster.Errorf(cluster.CodeConflict,
+			"%s. Older backups are kept because of %s: wait for its end, or delete a restored copy with pgha restore drop",
+			noSpaceError(need, free), d.keptFor)
 	}
-	return d, nil
+	return d, noSpaceError(need, free)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/base/host"
-	"pgha/internal/model/config"
+	"pgha/internal/base/diskuse"
+	"pgha/internal/node"
 )
 
 // providerExtensionPattern matches the extensions of managed services. It applies only to extensions that this cluster lacks.
@@ -75,8 +75,9 @@ func (j *job) check(ctx context.Context) (api.ImportCheck, error) {
 func (j *job) checkCluster(ctx context.Context, c *inspection) {
 	c.stop("database %s already exists in this cluster: choose another name with --db",
 		c.query(ctx, j.control, "SELECT datname FROM pg_database WHERE datname = $1 AND oid <> $2", j.Database, j.OID))
-	if free, _, err := host.DiskFree(j.dataDir); err == nil && free < c.Bytes && j.OID == 0 {
-		c.stop("the primary has only %s of free disk space: enlarge the disk", []string{config.FormatBytes(free)})
+	space := diskuse.Measure(j.dataDir)
+	if err := node.AdmitCopy(space, c.Bytes, diskuse.Roomy); err != nil && space.Total > 0 && j.OID == 0 {
+		c.stop("the primary lacks disk space: %s", []string{err.Error()})
 	}
 	j.checkLocales(ctx, c)
 	j.checkSettings(ctx, c)

@@ -9,8 +9,10 @@ import (
 	"strings"
 
 	"pgha/api"
+	"pgha/internal/base/diskuse"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
+	"pgha/internal/node"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
@@ -118,9 +120,8 @@ func decideReady(o observation, to int) (from int, rollbackNode string, err erro
 				name, strings.Join(f.Missing, ", "), from)
 		case f.DataDirProblem != "":
 			return refuse("%s cannot create the data directory of PostgreSQL %d: %s", name, to, f.DataDirProblem)
-		case name != o.Leader && f.Free < size+size/10:
-			return refuse("%s lacks free space for a second copy (needs %s, has %s): free up space",
-				name, config.FormatBytes(size+size/10), config.FormatBytes(f.Free))
+		case name != o.Leader && node.AdmitCopy(f.space(), size, diskuse.Roomy) != nil:
+			return refuse("%s lacks free space for a second copy: %s", name, node.AdmitCopy(f.space(), size, diskuse.Roomy))
 		case name == o.Leader && f.Free < minFreeBytes:
 			return refuse("%s has only %s free on its data disk, and the new version needs %s: free up space",
 				name, config.FormatBytes(f.Free), config.FormatBytes(minFreeBytes))
@@ -203,20 +204,19 @@ func decideRollback(state upgradeState, lastPrimary string, facts map[string]Fac
 	if err := requirePatroniFits(facts); err != nil {
 		return err
 	}
-	need := size + size/10
 	for _, name := range slices.Sorted(maps.Keys(facts)) {
 		f := facts[name]
 		retainsNew := name == lastPrimary && !discard
-		switch {
-		case f.RetainedSize > 0: // follows with its own old data
-		case retainsNew && f.Free < need:
-			return cluster.Errorf(cluster.CodeConflict, "%s lacks free space for the data of both PostgreSQL %d and %d (needs %s, "+
-				"has %s): free up space, or repeat with --discard, which deletes all writes since the upgrade",
-				name, state.From, state.To, config.FormatBytes(need), config.FormatBytes(f.Free))
-		case !retainsNew && f.Free+f.Size < need: // its new-version copy is deleted first
-			return cluster.Errorf(cluster.CodeConflict, "%s lacks free space for the data of PostgreSQL %d (needs %s, has %s): "+
-				"free up space",
-				name, state.From, config.FormatBytes(need), config.FormatBytes(f.Free+f.Size))
+		if !retainsNew { // its new-version copy is deleted first
+			f.Free += f.Size
+		}
+		switch err := node.AdmitCopy(f.space(), size, diskuse.Low); {
+		case err == nil, f.RetainedSize > 0: // such a node follows with its own old data
+		case retainsNew:
+			return cluster.Errorf(cluster.CodeConflict, "%s lacks free space for the data of both PostgreSQL %d and %d: %s; "+
+				"or repeat with --discard, which deletes all writes since the upgrade", name, state.From, state.To, err)
+		default:
+			return cluster.Errorf(cluster.CodeConflict, "%s lacks free space for the data of PostgreSQL %d: %s", name, state.From, err)
 		}
 	}
 	return nil

@@ -28,11 +28,11 @@ func TestDecideRollback(t *testing.T) {
 		wantErr string
 	}{
 		{"room for both", "n1", map[string]Facts{"n1": {Size: 12 * gb, Free: 12 * gb}, "n2": {RetainedSize: 10 * gb}}, false, ""},
-		{"no room beside what was written", "n1", map[string]Facts{"n1": {Size: 12 * gb, Free: 10 * gb}, "n2": {RetainedSize: 10 * gb}},
-			false, "n1 lacks free space for the data of both PostgreSQL 15 and 17 (needs 11.0 GB, has 10.0 GB"},
+		{"no room beside what was written", "n1", map[string]Facts{"n1": {Free: 11 * gb, Total: 25 * gb}, "n2": {RetainedSize: 10 * gb}},
+			false, "n1 lacks free space for the data of both PostgreSQL 15 and 17: the copy takes 10.0 GB and must leave 2.0 GB free"},
 		{"that is discarded", "n1", map[string]Facts{"n1": {Size: 12 * gb, Free: 1 * gb}, "n2": {RetainedSize: 10 * gb}}, true, ""},
 		{"and too little all the same", "n1", map[string]Facts{"n1": {Size: 8 * gb, Free: 2 * gb}, "n2": {RetainedSize: 10 * gb}}, true,
-			"(needs 11.0 GB, has 10.0 GB): free up space"},
+			"only 10.0 GB is free: free up"},
 		{"the keeper serves, and the other's copy goes",
 			"n2", map[string]Facts{"n1": {Size: 12 * gb}, "n2": {Size: 12 * gb, RetainedSize: 10 * gb}}, false, ""},
 		{"a third node has its own",
@@ -97,7 +97,7 @@ func TestDecideReady(t *testing.T) {
 		}, "no postgresql-17-old"},
 		{"no place", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.DataDirProblem = "it is a mount point" }) },
 			"it is a mount point"},
-		{"no room for the copy", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.Free = 10 << 30 }) },
+		{"no room for the copy", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.Free, f.Total = 12<<30, 30<<30 }) },
 			"n2 lacks free space for a second copy"},
 		{"room for links alone", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Free = 2 << 30 }) }, ""},
 		{"not even that", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Free = 1 << 29 }) }, "n1 has only"},

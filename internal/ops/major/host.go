@@ -1,6 +1,7 @@
 package major
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/apt"
+	"pgha/internal/base/diskuse"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
 	"pgha/internal/base/poll"
@@ -46,7 +48,13 @@ type Facts struct {
 	Size           uint64 `json:"size"` // of the data directory
 	// RetainedSize is the size of the target version's intact data, or 0 if there is none.
 	RetainedSize uint64 `json:"kept,omitempty"`
-	Free         uint64 `json:"free"` // on the data disk
+	Free         uint64 `json:"free"`            // on the data disk
+	Total        uint64 `json:"total,omitempty"` // of that disk
+}
+
+// space returns the data disk. Version 0.5.0 does not send its size.
+func (f Facts) space() diskuse.Space {
+	return diskuse.Space{Free: f.Free, Total: cmp.Or(f.Total, f.Free+f.Size)}
 }
 
 func (u *Upgrader) gatherFacts(ctx context.Context, req Request) (f Facts, err error) {
@@ -59,7 +67,7 @@ func (u *Upgrader) gatherFacts(ctx context.Context, req Request) (f Facts, err e
 	}
 	f.Release = host.LocalSystem().Name
 	data := filepath.Clean(u.n.Config.Postgres.DataDir)
-	f.Free, _, err = host.DiskFree(filepath.Dir(data))
+	f.Free, f.Total, err = host.DiskFree(filepath.Dir(data))
 	if err != nil {
 		return f, err
 	}

@@ -1,22 +1,36 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/diskuse"
 	"pgha/internal/node"
 	"pgha/internal/ops/restore/check"
 )
 
 func (m *Manager) check(ctx context.Context, _ node.None) (api.RestoreCheck, error) {
-	c := api.RestoreCheck{Node: m.n.Config.Name, Started: m.now().UTC().Truncate(time.Second)}
-	ctx, release, err := m.beginJob(ctx, "the restore check")
+	const job = "the restore check"
+	ctx, release, err := m.beginJob(ctx, job)
 	if err != nil {
-		return c, err
+		return api.RestoreCheck{}, err
 	}
 	defer release()
+	ctx, claim, err := m.claimBackups(ctx, job, true)
+	if err != nil {
+		return api.RestoreCheck{}, err
+	}
+	defer claim.Release()
+	c, err := m.checkCopy(ctx, claim)
+	return c, cmp.Or(claim.Err(), err) // a copy that was given up says nothing about the backups
+}
+
+// checkCopy restores and verifies the latest state. Without room for it, it only verifies the repository's files.
+func (m *Manager) checkCopy(ctx context.Context, claim *node.Claim) (api.RestoreCheck, error) {
+	c := api.RestoreCheck{Node: m.n.Config.Name, Started: m.now().UTC().Truncate(time.Second)}
 	e, err := m.engine()
 	if err != nil {
 		return c, err
@@ -26,18 +40,14 @@ func (m *Manager) check(ctx context.Context, _ node.None) (api.RestoreCheck, err
 		return check.Conclude(ctx, c, asRefusal(err))
 	}
 	c.Backup, c.Size = plan.first().Label, plan.first().Size
-	free, err := m.freeSpace()
-	if err != nil {
-		return c, err
-	}
 	primaryTime, start := m.primaryTime(ctx), time.Now()
-	if spaceErr := decideFreeSpace(free, c.Size); spaceErr != nil {
+	if spaceErr := m.admitScratch(c.Size, diskuse.Roomy); spaceErr != nil {
 		c.FilesOnly = spaceErr.Error()
 		err := e.Verify(ctx, plan.first().Repo)
 		c.Read = time.Since(start)
 		return check.Conclude(ctx, c, asRefusal(err))
 	}
-	s, err := m.workspace(checkName).restoreScratch(ctx, plan, false, m.trackProgress())
+	s, err := m.workspace(checkName).restoreScratch(ctx, plan, false, m.trackCopy(claim))
 	if errors.As(err, new(lateTablespaceError)) {
 		return c, err // the backups are intact; check after the next backup
 	}

@@ -121,8 +121,8 @@ func (m *Manager) loadDatabase(ctx context.Context, req api.RecreateRequest) ([]
 			}
 			return pipeDump(dump, m.pgRestore(ctx, primary, req.Database))
 		},
-	}.Run(ctx)
-	return notes, asConflict(err)
+	}.Run(s.claim.Bind(ctx))
+	return notes, s.claim.Explain(asConflict(err))
 }
 
 // pgRestore prepares a pg_restore into a member. It runs as root, who alone can read the operator's certificate.

@@ -8,7 +8,8 @@
 //
 //   - A scratch server archives no WAL, listens only on a Unix socket, and runs no subscriptions or scheduled jobs.
 //   - A scratch server cannot reach the live tablespaces, regardless of the WAL that it replays.
-//   - A scratch server needs free space for its data plus 15%, and yields CPU and disk to the live server.
+//   - A scratch server yields CPU, I/O and disk space to the live server.
+//   - Every restore claims the backups before it chooses one, so that no node deletes what it reads.
 //   - A scratch server stops with the daemon. After a crash, the next daemon kills leftover processes, including a running copy,
 //     and deletes their data.
 //   - An in-place restore is stored in etcd before any server stops. Each phase is idempotent, so an interrupted restore can be

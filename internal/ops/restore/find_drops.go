@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/diskuse"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgsession"
 	"pgha/internal/model/cluster"
@@ -49,13 +50,22 @@ func (m *Manager) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req
 	if err != nil {
 		return out, err
 	}
-	ctx, release, err := m.beginJob(ctx, "the search for dropped tables")
+	const job = "the search for dropped tables"
+	ctx, release, err := m.beginJob(ctx, job)
 	if err != nil {
 		return out, err
 	}
 	defer release()
+	ctx, claim, err := m.claimBackups(ctx, job, true)
+	if err != nil {
+		return out, err
+	}
+	defer claim.Release()
 	s := &dropSearch{run: run, major: n.Config.PGMajor(), scanner: drops.NewScanner(n.Config.PGMajor(), out.Since, req.Name)}
 	if err := s.readPrimary(ctx, n, primary); err != nil {
+		return out, err
+	}
+	if err := m.admitScratch(int64(s.segmentSize), diskuse.Low); err != nil { // one WAL file at a time
 		return out, err
 	}
 	archiveCurrentWAL(ctx, n, primary.Name, run)
@@ -73,7 +83,7 @@ func (m *Manager) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req
 			out.Drops[i].Position = Position{LSN: lsn, Timeline: timeline}.String()
 		}
 	}
-	return out, asRefusal(err)
+	return out, claim.Explain(asRefusal(err))
 }
 
 type dropSearch struct {

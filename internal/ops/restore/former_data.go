@@ -121,7 +121,14 @@ func (m *Manager) formerDataJob() schedule.Job {
 
 func (m *Manager) expireFormerData(ctx context.Context, watch *formerDataWatch) error {
 	parent := filepath.Dir(filepath.Clean(m.n.Config.Postgres.DataDir))
-	space := diskuse.MeasureLasting(parent, m.n.Config.Postgres.DataDir) // one query must not cost the undo
+	// Neither one query nor a scratch copy may cost the undo.
+	scratch := m.n.ScratchOn(parent)
+	space := diskuse.MeasureLasting(parent, m.n.Config.Postgres.DataDir)
+	for _, c := range scratch {
+		if c.Reads {
+			space.Free += uint64(c.Bytes)
+		}
+	}
 	due := func(state restoreState) (name, reason string) {
 		live, err := patroni.InspectDataDir(m.n.Config.Postgres.DataDir)
 		all := state.formerDataOn(m.n.Config.Name)

@@ -11,10 +11,12 @@ import (
 	"strings"
 	"time"
 
+	"pgha/internal/base/diskuse"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
+	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
@@ -123,7 +125,7 @@ func (h FreshHost) CheckStorage(ctx context.Context, src Source) error {
 	if err != nil {
 		return asRefusal(err)
 	}
-	free, _, err := host.DiskFree(h.Dir)
+	free, total, err := host.DiskFree(h.Dir)
 	if err != nil {
 		return err
 	}
@@ -131,7 +133,11 @@ func (h FreshHost) CheckStorage(ctx context.Context, src Source) error {
 	if err != nil {
 		return err
 	}
-	return decideFreeSpace(int64(free)+existingSize, src.Size)
+	space := diskuse.Space{Free: free + uint64(existingSize), Total: total}
+	if err := node.AdmitCopy(space, uint64(src.Size), diskuse.Low); err != nil {
+		return cluster.Errorf(cluster.CodeConflict, "the data disk lacks room: %s", err)
+	}
+	return nil
 }
 
 // localeSettings name locales that must exist for PostgreSQL to start.

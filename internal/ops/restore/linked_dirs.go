@@ -13,9 +13,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pgha/internal/base/diskuse"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
+	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgtool"
@@ -291,7 +293,10 @@ func (m *Manager) planReplacement(ctx context.Context, t target) (recoveryPlan, 
 }
 
 // diskSpace holds the needed and free bytes of a disk.
-type diskSpace struct{ need, free int64 }
+type diskSpace struct {
+	diskuse.Space
+	need int64
+}
 
 // spaceByDisk estimates the space that a second copy needs on each disk, from the current tablespace layout.
 func spaceByDisk(data string, size int64) (map[string]*diskSpace, error) {
@@ -303,11 +308,11 @@ func spaceByDisk(data string, size int64) (map[string]*diskSpace, error) {
 			return nil, fmt.Errorf("check free space in %s: %w", dir, err)
 		}
 		if disks[st.Dev] == nil {
-			free, _, err := host.DiskFree(dir)
+			free, total, err := host.DiskFree(dir)
 			if err != nil {
 				return nil, err
 			}
-			disks[st.Dev] = &diskSpace{free: int64(free)}
+			disks[st.Dev] = &diskSpace{Space: diskuse.Space{Free: free, Total: total}}
 			space[dir] = disks[st.Dev]
 		}
 		return disks[st.Dev], nil
@@ -342,7 +347,7 @@ func spaceByDisk(data string, size int64) (map[string]*diskSpace, error) {
 // decideSpaceByDisk refuses a second copy if any disk lacks the space.
 func decideSpaceByDisk(space map[string]*diskSpace) error {
 	for dir, r := range space {
-		if err := decideFreeSpace(r.free, max(r.need, 0)); err != nil {
+		if err := node.AdmitCopy(r.Space, uint64(max(r.need, 0)), diskuse.Roomy); err != nil {
 			return cluster.Errorf(cluster.CodeConflict, "%s (%s); or repeat with --discard, which overwrites the current data", err, dir)
 		}
 	}

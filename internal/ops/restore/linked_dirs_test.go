@@ -6,17 +6,21 @@ import (
 	"strings"
 	"testing"
 
+	"pgha/internal/base/diskuse"
 	"pgha/tests/must"
 )
 
 func TestDecideSpaceByDisk(t *testing.T) {
+	disk := func(need int64, free uint64) *diskSpace {
+		return &diskSpace{diskuse.Space{Free: free, Total: 1000}, need}
+	}
 	for _, tc := range []struct {
 		name  string
 		disks map[string]*diskSpace
 		want  string // error substring
 	}{
-		{"there is room", map[string]*diskSpace{"/data": {need: 100, free: 115}, "/fast": {need: 50, free: 60}}, ""},
-		{"not for a tablespace", map[string]*diskSpace{"/data": {need: 100, free: 115}, "/fast": {need: 100, free: 114}},
+		{"there is room", map[string]*diskSpace{"/data": disk(100, 251), "/fast": disk(50, 201)}, ""},
+		{"not for a tablespace", map[string]*diskSpace{"/data": disk(100, 251), "/fast": disk(100, 250)},
 			"(/fast); or repeat with --discard"},
 		{"all is in tablespaces", map[string]*diskSpace{"/data": {need: -5}}, ""},
 	} {

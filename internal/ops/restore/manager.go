@@ -42,6 +42,8 @@ type Manager struct {
 	cancel    context.CancelFunc
 	jobs      sync.WaitGroup
 
+	sideMu sync.Mutex // held while the side instance is deleted
+
 	mu         sync.Mutex
 	currentJob string // "" when idle
 	progress   Progress
@@ -59,7 +61,8 @@ type Manager struct {
 // sideInstance is a restored server that runs next to the live server.
 type sideInstance struct {
 	*scratchServer
-	info api.Beside
+	info  api.Beside
+	claim *node.Claim
 }
 
 // Progress describes a node's running restore.

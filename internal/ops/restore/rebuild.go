@@ -100,6 +100,13 @@ func (m *Manager) rebuild(ctx context.Context, _ node.None) (out Result, err err
 		return out, err
 	}
 	defer release()
+	if !op.Undo || op.FromRepo { // a deletion may have begun before its node saw the stored restore
+		_, claim, err := m.claimBackups(ctx, op.String(), false)
+		if err != nil {
+			return out, err
+		}
+		defer claim.Release()
+	}
 	if op.isOverwriting() {
 		return m.overwrite(ctx, op)
 	}

@@ -215,6 +215,9 @@ func (r *recovery) copyBackup(ctx context.Context, e Engine, c candidate) error 
 	opts := c.restoreOptions()
 	opts.Dir, opts.KeepArchiveMode, opts.LowPriority = r.dataDir(), r.durable, r.background
 	err := r.layout(ctx, c, &opts)
+	if err == nil && r.hooks.copying != nil {
+		err = r.hooks.copying(ctx, r.Workspace, c)
+	}
 	if err == nil && r.durable {
 		err = patroni.MarkUnfinished(r.dataDir(), patroni.OperationRestore)
 	}

@@ -114,6 +114,8 @@ type progressHooks struct {
 	copied   pgbackrest.Progress
 	replayed func(file string)
 	retrying func(reason string) // needed only by a recovery with retries
+	// copying is called before each backup is copied; it may be nil.
+	copying func(context.Context, Workspace, candidate) error
 }
 
 // restoreScratch restores the plan's target into a server that is thrown away after use. A failure leaves nothing behind.

@@ -76,6 +76,7 @@ func (c candidate) restoreOptions() pgbackrest.RestoreOptions {
 type archive struct {
 	pgbackrest.Archive
 	backups []pgbackrest.Backup // the oldest first
+	byRepo  map[int]pgbackrest.Archive
 	closed  bool
 	// formerName is the name of the archive if the repository has a newer one.
 	formerName string
@@ -127,9 +128,10 @@ func (s selector) list(ctx context.Context, e Engine, info pgbackrest.Info, at t
 		}
 		a := byName[name]
 		if a == nil {
-			a = &archive{}
+			a = &archive{byRepo: map[int]pgbackrest.Archive{}}
 			byName[name], out = a, append(out, a)
 		}
+		a.byRepo[repo.Number] = stored
 		a.Archive, a.closed = a.Union(stored), a.closed || ended || s.closed
 		if name != backups[len(backups)-1].Archive {
 			a.formerName = name

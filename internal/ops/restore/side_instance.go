@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/diskuse"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -110,14 +112,10 @@ func (m *Manager) planScratch(ctx context.Context, t target) (recoveryPlan, erro
 	if err != nil {
 		return plan, err
 	}
-	free, err := m.freeSpace()
-	if err == nil {
-		err = decideFreeSpace(free, plan.first().Size)
-	}
-	return plan, err
+	return plan, m.admitScratch(plan.first().Size, diskuse.Roomy)
 }
 
-func (m *Manager) startSide(ctx context.Context, to Target) (api.Beside, error) {
+func (m *Manager) startSide(ctx context.Context, to Target) (_ api.Beside, err error) {
 	t := to.target()
 	ctx, release, err := m.beginJob(ctx, "the restore of a copy as of "+t.String())
 	if err != nil {
@@ -127,11 +125,16 @@ func (m *Manager) startSide(ctx context.Context, to Target) (api.Beside, error) 
 	if existing := m.sideInfo(); existing != nil {
 		return api.Beside{}, errSideExists(*existing)
 	}
+	ctx, claim, err := m.claimBackups(ctx, sideName(t.String()), true)
+	if err != nil {
+		return api.Beside{}, err
+	}
+	defer releaseOnError(claim, &err)
 	plan, err := m.planScratch(ctx, t)
 	if err != nil {
 		return api.Beside{}, asRefusal(err)
 	}
-	got, err := m.workspace(besideName).restoreScratch(ctx, plan, true, m.trackProgress())
+	got, err := m.workspace(besideName).restoreScratch(ctx, plan, true, m.trackCopy(claim))
 	if err != nil {
 		return api.Beside{}, asRefusal(err)
 	}
@@ -141,8 +144,45 @@ func (m *Manager) startSide(ctx context.Context, to Target) (api.Beside, error) 
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.side = &sideInstance{got.scratchServer, info}
+	side := &sideInstance{got.scratchServer, info, claim}
+	m.side = side
+	m.jobs.Go(func() { m.holdSide(side) })
 	return info, nil
+}
+
+func sideName(to string) string { return "the restored copy as of " + to }
+
+// holdSide deletes the side instance if its claim is given up. Until then the claim keeps the backup for the restore that may follow.
+// The deletion is no job, because another job may run for hours.
+func (m *Manager) holdSide(s *sideInstance) {
+	<-s.claim.Bind(m.daemonCtx).Done()
+	if s.claim.Err() == nil {
+		return
+	}
+	// An interrupted load may still be writing there.
+	if err := poll.Retry(m.daemonCtx, time.Second, cleanupRetryDelay, func() error { return m.destroySide(m.daemonCtx, s) }); err != nil {
+		m.n.Log.Warn("cannot delete the restored copy: run pgha restore drop", "err", err)
+	}
+}
+
+// destroySide deletes a side instance, unless it is deleted already.
+func (m *Manager) destroySide(ctx context.Context, s *sideInstance) error {
+	m.sideMu.Lock()
+	defer m.sideMu.Unlock()
+	m.mu.Lock()
+	exists := m.side == s
+	m.mu.Unlock()
+	if !exists {
+		return nil
+	}
+	if err := s.destroy(ctx); err != nil {
+		return err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.side = nil
+	s.claim.Release()
+	return nil
 }
 
 // dropSide deletes the side instance and returns its description.
@@ -162,13 +202,7 @@ func (m *Manager) dropSide(ctx context.Context, _ node.None) (SideStatus, error)
 	if s == nil {
 		return SideStatus{}, nil // dropped concurrently
 	}
-	if err := s.destroy(ctx); err != nil {
-		return SideStatus{}, err
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.side = nil
-	return SideStatus{Beside: existing}, nil
+	return SideStatus{Beside: existing}, m.destroySide(ctx, s)
 }
 
 func errSideExists(b api.Beside) error {

@@ -145,7 +145,7 @@ func (m *Manager) sideAt(to string) (*sideInstance, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.side == nil || m.side.info.To != to {
-		return nil, cluster.Errorf(cluster.CodeConflict, "the restored copy of %s was removed meanwhile: repeat the command", to)
+		return nil, cluster.Errorf(cluster.CodeConflict, "the restored copy of %s was removed meanwhile: see pgha events, and repeat the command", to)
 	}
 	return m.side, nil
 }
@@ -177,11 +177,12 @@ func (m *Manager) loadTable(ctx context.Context, req tableLoad) (result tableres
 	databases := []string{req.Database}
 	if req.Database == "" {
 		if databases, err = s.databases(ctx); err != nil {
-			return result, err
+			return result, s.claim.Explain(err)
 		}
 	}
-	return tablerestore.Request{
+	result, err = tablerestore.Request{
 		Table: req.Table, Databases: databases, Schema: req.Schema, Source: s.connect, Live: connectToPrimary(m.n),
 		BinDir: s.BinDir, WorkDir: s.Dir, Command: s.Command,
-	}.Run(ctx)
+	}.Run(s.claim.Bind(ctx))
+	return result, s.claim.Explain(err)
 }

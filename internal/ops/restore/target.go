@@ -313,14 +313,4 @@ func refuseNotReached(t target, e targetNotReachedError) error {
 		formatTime(e.lastCommit.Add(-time.Microsecond)))
 }
 
-// decideFreeSpace requires space for a copy plus 15%, because the live database shares the disk.
-func decideFreeSpace(free, size int64) error {
-	if need := size + size/100*15; free < need {
-		return cluster.Errorf(cluster.CodeConflict, "the copy needs %s including a margin, but only %s is free: "+
-			"free up space on the data disk",
-			formatBytes(need), formatBytes(free))
-	}
-	return nil
-}
-
 func formatBytes(n int64) string { return config.FormatBytes(uint64(max(n, 0))) }

@@ -187,17 +187,6 @@ func TestRefuseNotReached(t *testing.T) {
 	}
 }
 
-func TestDecideFreeSpace(t *testing.T) {
-	for _, tc := range []struct {
-		free, size int64
-		want       bool
-	}{{1150, 1000, true}, {1149, 1000, false}, {0, 0, true}, {0, 1000, false}} {
-		if err := decideFreeSpace(tc.free, tc.size); (err == nil) != tc.want {
-			t.Errorf("%d bytes where %d are free: %v", tc.size, tc.free, err)
-		}
-	}
-}
-
 func TestRelativeTargetUsesRequestTime(t *testing.T) {
 	requested := time.Now().Add(-time.Hour)
 	to, err := parseTarget("10 min ago", requestTime(requested), time.UTC)
