@@ -36,7 +36,10 @@ type guard struct {
 }
 
 // guards has an entry for each addition that the released version rejects. The test prints the key.
-var guards = map[string]guard{}
+var guards = map[string]guard{
+	"task list-claims":   {"backup.presumeClaims", "CodeBadRequest"},
+	"task give-up-claim": {"backup.withoutRead", "presumed"},
+}
 
 func TestReleaseAcceptsRequests(t *testing.T) {
 	if *releaseCommit != "" {

@@ -147,7 +147,10 @@ func TestPresumedClaims(t *testing.T) {
 		node string
 		err  error
 		want int
-	}{{"silent", node.ErrUnresponsive, 1}, {"lost", node.ErrUnresponsive, 0}, {"older", cluster.Errorf(cluster.CodeBadRequest, "no task"), 1}} {
+	}{
+		{"silent", node.ErrUnresponsive, 1}, {"lost", node.ErrUnresponsive, 0},
+		{"older", cluster.Errorf(cluster.CodeBadRequest, "no task"), 1},
+	} {
 		if got := m.presumeClaims(t.Context(), tc.node, tc.err); len(got) != tc.want {
 			t.Errorf("%s: %v", tc.node, got)
 		}
