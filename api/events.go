@@ -46,6 +46,9 @@ type Event struct {
 	Resolved bool `json:"resolved,omitempty"`
 	// Emergency is set if pgha gave something up to keep the database running. Such an event is also sent as a notification.
 	Emergency bool `json:"emergency,omitempty"`
+	// Operation and Outcome are the ID and the state of an operation that ended with no command attached, which is notified too.
+	Operation string         `json:"operation,omitempty"`
+	Outcome   OperationState `json:"outcome,omitempty"`
 }
 
 // Events calls onEvent for each event since the given time, oldest first. A limit of 0 means all. With follow it also streams new

@@ -50,6 +50,8 @@ type MajorUpgrade struct {
 	Done bool `json:"done,omitempty"`
 	// GoOn is the command that resumes an interrupted upgrade.
 	GoOn string `json:"go_on"`
+	// Stopped is set if the phase needs an operation, and no reachable node runs one.
+	Stopped bool `json:"stopped,omitempty"`
 }
 
 // String describes the upgrade as a noun phrase.
@@ -71,6 +73,8 @@ func (u *MajorUpgrade) Conditions() Conditions {
 	switch {
 	case u == nil:
 		return nil
+	case u.Stopped:
+		return Conditions{CodeMajorUpgrade.New(u.String()+" has stopped unfinished", "resume it with "+u.GoOn)}
 	case u.Done:
 		message := fmt.Sprintf("the PostgreSQL %d data is kept on %s for a rollback to %s", u.From, u.Keeper, TargetTime(u.Cut))
 		c := CodeMajorUpgrade.New(message, "to delete it: pgha upgrade postgres --finish")
@@ -80,5 +84,5 @@ func (u *MajorUpgrade) Conditions() Conditions {
 			"writes since then are on one disk only"
 		return Conditions{CodeMajorUpgrade.New(fmt.Sprintf(format, u.To, u.Node, TargetTime(u.Cut)), "")}
 	}
-	return Conditions{CodeMajorUpgrade.New(u.String()+" is in progress", "wait; if the command was interrupted, resume it with "+u.GoOn)}
+	return Conditions{CodeMajorUpgrade.New(u.String()+" is in progress", "wait: pgha operation shows its step")}
 }

@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"time"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 )
 
@@ -32,6 +34,11 @@ type OperationRequest struct {
 	Request json.RawMessage `json:"request,omitempty"`
 	// DryRun returns the [Plan] as the result and changes nothing.
 	DryRun bool `json:"dry_run,omitempty"`
+	// Detach lets the operation continue if the request is closed, and attaches to a running operation that does the same.
+	// Attach is the ID from [Plan.Running]: the request then only follows that operation, even if it has ended meanwhile.
+	// Both are parameters of the URL, which an older daemon ignores.
+	Detach bool   `json:"-"`
+	Attach string `json:"-"`
 }
 
 // Operate runs an operation in the daemon, calls step for each step, and decodes the outcome into result, a pointer or nil. When
@@ -42,17 +49,31 @@ func (l *Local) Operate(ctx context.Context, kind string, req OperationRequest, 
 
 // OperateLines is like [Local.Operate], but passes the whole line of each step.
 func (l *Local) OperateLines(ctx context.Context, kind string, req OperationRequest, result any, step func(OperationLine)) error {
-	streamCtx, cancelStream := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancelStream()
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	streamCtx, cancelStream := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancelStream(nil)
 	stop := context.AfterFunc(ctx, func() {
-		abortCtx, cancel := context.WithTimeout(streamCtx, 2*time.Second)
+		abortCtx, cancel := context.WithTimeout(streamCtx, 5*time.Second)
 		defer cancel()
-		if l.Call(abortCtx, http.MethodDelete, "/v1/operations/"+req.ID, nil, nil) != nil {
-			cancelStream()
+		// The cancellation can overtake its request.
+		abort := func() error { return l.Call(abortCtx, http.MethodDelete, PathOperations+"/"+req.ID, nil, nil) }
+		if poll.Retry(abortCtx, 100*time.Millisecond, 0, abort) != nil {
+			cancelStream(errors.New("the daemon has not confirmed the cancellation: see pgha operation"))
 		}
 	})
 	defer stop()
-	last, err := l.stream(streamCtx, http.MethodPost, "/v1/operations/"+kind, req, func(line json.RawMessage) (bool, error) {
+	path := PathOperations + "/" + kind
+	if req.Detach {
+		path += "?" + url.Values{"detach": {"1"}, "attach": {req.Attach}}.Encode()
+	}
+	return l.streamOperation(streamCtx, http.MethodPost, path, req, result, step)
+}
+
+// streamOperation sends a request whose answer is a stream of [OperationLine].
+func (l *Local) streamOperation(ctx context.Context, method, path string, in, result any, step func(OperationLine)) error {
+	last, err := l.stream(ctx, method, path, in, func(line json.RawMessage) (bool, error) {
 		var o OperationLine
 		if err := json.Unmarshal(line, &o); err != nil {
 			return false, fmt.Errorf("decode step: %w", err)
@@ -67,7 +88,7 @@ func (l *Local) OperateLines(ctx context.Context, kind string, req OperationRequ
 	}
 	var o OperationLine
 	if err := json.Unmarshal(last, &o); err != nil || !o.Done {
-		return &OperationError{Err: ErrWentAway, Left: "check pgha status and pgha events"}
+		return &OperationError{Err: ErrWentAway, Left: "check pgha status and pgha operation"}
 	}
 	if o.Error != nil {
 		return &OperationError{Err: o.Error, Left: o.Left}

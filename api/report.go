@@ -146,6 +146,8 @@ type Report struct {
 	Silent []string `json:"silent_databases,omitempty"`
 	// Unlogged describes the unlogged tables, which a change of primary empties.
 	Unlogged postgres.UnloggedTables `json:"unlogged,omitzero"`
+	// Operations are those that the node runs now.
+	Operations []Operation `json:"operations,omitempty"`
 	// HostEvent is the most urgent maintenance notice for the host, if any.
 	HostEvent *HostEvent `json:"host_event,omitempty"`
 	// Claims declare what the node's copies and backups need.

@@ -123,6 +123,8 @@ type Restoring struct {
 	Serves bool `json:"serves,omitempty"`
 	// GoOn is the command that resumes an interrupted restore.
 	GoOn string `json:"go_on"`
+	// Stopped is set if no reachable node runs the restore.
+	Stopped bool `json:"stopped,omitempty"`
 }
 
 // PointRequest asks for a restore point.

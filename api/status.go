@@ -88,6 +88,8 @@ type Status struct {
 	Pooler string `json:"pooler,omitempty"`
 	// Backups is nil if the cluster never had backups.
 	Backups *Backups `json:"backups,omitempty"`
+	// Operations are those that the reachable members run now.
+	Operations []Operation `json:"operations,omitempty"`
 	// Restoring is set during an in-place restore.
 	Restoring *Restoring `json:"restoring,omitempty"`
 	// Undo is set while the last restore can be reverted from the data that it moved aside.

@@ -92,7 +92,7 @@ var (
 		{"Installation", []string{"init", "join", "up", "token", "member", "leave", "reset"}},
 		{"Maintenance", []string{"maintenance", "restart", "reload", "reboot", "updates", "upgrade", "collation", "pause", "resume"}},
 		{"Monitoring", []string{"notify", "page", "admin-password", "monitoring", "scrape-token", "report"}},
-		{"Recovery", []string{"restore", "failover", "drill", "reinit", "recover", "site", "snapshot"}},
+		{"Recovery", []string{"restore", "operation", "failover", "drill", "reinit", "recover", "site", "snapshot"}},
 		{"Security", []string{"firewall", "cert", "rotate", "harden"}},
 		{"Tools", []string{"help", "demo", "run", "completion", "version"}},
 	}

@@ -130,7 +130,7 @@ func newApp() *cli.App {
 			dbCommand(), userCommand(), importCommand(), hardenCommand(), firewallCommand(),
 			notifyCommand(),
 			adminPasswordCommand(), scrapeTokenCommand(), pageCommand(), monitoringCommand(), backupCommand(),
-			restoreCommand(), backupChannelCommand(), heartbeatCommand(),
+			restoreCommand(), backupChannelCommand(), heartbeatCommand(), operationCommand(),
 		},
 		Action: func(c *cli.Context) error {
 			switch {

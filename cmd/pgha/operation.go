@@ -12,6 +12,7 @@ import (
 	"os/user"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -21,7 +22,7 @@ import (
 	"pgha/api"
 )
 
-var timeoutFlag = &cli.DurationFlag{Name: "timeout", Usage: "stop waiting after this long and report the unfinished steps",
+var timeoutFlag = &cli.DurationFlag{Name: "timeout", Usage: "cancel the operation after this long, and report the state that it leaves",
 	DefaultText: "one hour"}
 
 // dryRunFlag is shared by the commands that change state.
@@ -104,8 +105,13 @@ func fetchPlan[In, Out any](ctx context.Context, op api.Op[In, Out], req In) (p 
 	if err != nil && strings.Contains(err.Error(), `unknown field "dry_run"`) {
 		err = errDryRunUnsupported
 	}
+	plannedToFollow.Store(string(op), p.Running)
 	return p, err
 }
+
+// plannedToFollow holds [api.Plan.Running] of the last plan of each kind. If that operation ends while the prompt waits, the
+// confirmed command must not start a second one.
+var plannedToFollow sync.Map
 
 // newOperationRequest wraps req with a new operation ID and the operator's name.
 func newOperationRequest(req any, timeout time.Duration) (api.OperationRequest, error) {
@@ -117,7 +123,7 @@ func newOperationRequest(req any, timeout time.Duration) (api.OperationRequest, 
 	if err != nil {
 		return api.OperationRequest{}, fmt.Errorf("encode request: %w", err)
 	}
-	return api.OperationRequest{ID: id.String(), Actor: operatorName(), Timeout: timeout, Request: body}, nil
+	return api.OperationRequest{ID: id.String(), Actor: operatorName(), Timeout: timeout, Request: body, Detach: true}, nil
 }
 
 // planTimeout returns the timeout for planning an operation. Planning a restore scans all WAL in the repository.
@@ -180,11 +186,13 @@ func confirmAndPerform[In, Out any](c *cli.Context, op api.Op[In, Out], req In) 
 func runOperation[In, Out any](
 	ctx context.Context, op api.Op[In, Out], req In, timeout time.Duration, onStep func(api.OperationLine),
 ) (result Out, raw json.RawMessage, err error) {
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a reader that exits, such as head, must not cancel the operation
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a reader that exits, such as head, must not end the command
 	o, err := newOperationRequest(req, timeout)
 	if err != nil {
 		return result, nil, err
 	}
+	planned, _ := plannedToFollow.LoadAndDelete(string(op))
+	o.Attach, _ = planned.(string)
 	if err := localClient().OperateLines(ctx, string(op), o, &raw, onStep); err != nil {
 		return result, nil, err
 	}

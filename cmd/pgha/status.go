@@ -170,6 +170,9 @@ func printStatus(w io.Writer, s api.Status, verbose bool) {
 	if text := s.FailoverSummary(); text != "" {
 		printLine("%s", text)
 	}
+	for _, line := range s.OperationLines() {
+		printLine("Running: %s", line)
+	}
 	if s.Waiting != "" {
 		printLine("This node is starting: %s", s.Waiting)
 	}

@@ -44,6 +44,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 	}
 	return []ops.Feature{
 		d.coreFeature(),
+		d.runner.Feature(),
 		{Jobs: d.Peers.Jobs()},
 		d.Server.Feature(d.endpoints),
 		d.firewall.Feature(d.addUFWRule),
@@ -165,6 +166,9 @@ func (d *Daemon) coreFeature() ops.Feature {
 			d.TaskEndpoint(),
 			node.Operator.Allow("POST /v1/operations/{kind}", d.operationHandler),
 			node.Operator.Allow("DELETE /v1/operations/{id}", d.interruptHandler),
+			node.Operator.Allow("GET /v1/operations", d.listOperationsHandler),
+			node.Operator.Allow("GET /v1/operations/{id}", d.followHandler),
+			node.Operator.Allow("POST /v1/operations/{id}/cancel", d.cancelHandler),
 		},
 		Loops:    ops.Loops{"reconcile": d.reconcileLoop},
 		DataJobs: []schedule.Job{d.cpuPriorityJob()},

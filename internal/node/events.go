@@ -277,3 +277,8 @@ func (n *Node) EmergencyEvent(kind api.EventKind, format string, args ...any) {
 	n.recordEvent(slog.LevelWarn,
 		api.Event{Kind: kind, Subject: n.Config.Name, Actor: api.ActorPgha, Text: fmt.Sprintf(format, args...), Emergency: true})
 }
+
+// UnseenOperationEvent records the end of an operation that no command has shown. It is also sent as a notification.
+func (n *Node) UnseenOperationEvent(o api.Operation, text string) {
+	n.recordEvent(slog.LevelInfo, api.Event{Kind: api.EventOperation, Actor: o.Actor, Text: text, Operation: o.ID, Outcome: o.State})
+}

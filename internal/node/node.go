@@ -129,6 +129,8 @@ type World struct {
 	Planned    *ScheduledSwitchover                // nil if none
 	Backups    *api.Backups                        // last seen; nil if there never were any
 
+	LockHolder api.Operation // zero if the cluster lock is free
+
 	Restoring  *api.Restoring // nil unless a restore is in progress
 	RestoredAt time.Time      // when a restore last stopped the database, or zero
 	Undo       *api.Undo      // nil if no set-aside data allows an undo
@@ -138,6 +140,7 @@ type World struct {
 	Revision           int64
 
 	Major          *api.MajorUpgrade // nil unless a major upgrade is in progress
+	MajorIsDriven  bool              // its phase advances only while an operation runs
 	MajorChangedAt time.Time         // last switch to another major version, or zero
 
 	MovingTo string // the replica that a site move or switchover is making the synchronous standby and then the primary, or ""

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -28,6 +29,7 @@ const (
 
 // LockInfo describes the operation that holds the cluster lock.
 type LockInfo struct {
+	ID    string    `json:"id,omitempty"` // empty from versions before 0.6.0
 	Kind  string    `json:"kind"`
 	Node  string    `json:"node"` // runs the operation
 	Actor string    `json:"actor"`
@@ -43,7 +45,8 @@ func acquireLock(ctx context.Context, n *node.Node, onLost context.CancelCauseFu
 	if err != nil {
 		return nil, err
 	}
-	value, err := json.Marshal(LockInfo{Kind: run.Kind(), Node: n.Config.Name, Actor: run.Actor(), Since: time.Now().UTC()})
+	holder := LockInfo{ID: run.snapshot().ID, Kind: run.Kind(), Node: n.Config.Name, Actor: run.Actor(), Since: time.Now().UTC()}
+	value, err := json.Marshal(holder)
 	if err != nil {
 		return nil, fmt.Errorf("encode lock: %w", err)
 	}
@@ -98,10 +101,17 @@ func acquireLock(ctx context.Context, n *node.Node, onLost context.CancelCauseFu
 	go func() {
 		renewLock(renewCtx, n, lease.ID, renewals)
 		if renewCtx.Err() == nil {
-			onLost(errors.New("the operation lost the cluster lock, possibly because etcd has no quorum"))
+			onLost(errLockLost)
 		}
 	}()
-	return func() { end(); release() }, nil
+	unlock = sync.OnceFunc(func() {
+		end()
+		release()
+	})
+	run.mu.Lock()
+	defer run.mu.Unlock()
+	run.unlock = unlock
+	return unlock, nil
 }
 
 // renewLock keeps the lease alive until the lock is lost or released, which cancels ctx.
@@ -150,7 +160,15 @@ func errLockHeld(value []byte) error {
 	if err := json.Unmarshal(value, &holder); err != nil {
 		return fmt.Errorf("decode lock: %w", err)
 	}
-	return &cluster.Error{Code: cluster.CodeConflict,
-		Message: fmt.Sprintf("another operation is under way: %s by %s, running on %s since %s: wait until it finishes",
-			holder.Kind, holder.Actor, holder.Node, holder.Since.Format(time.DateTime))}
+	return holder.refusal()
+}
+
+// refusal is the error of an operation that needs the lock.
+func (l LockInfo) refusal() error {
+	remedy := "wait until it finishes"
+	if l.ID != "" {
+		remedy += fmt.Sprintf(" (pgha operation follow %s), or run pgha operation cancel %s", l.ID, l.ID)
+	}
+	return cluster.Errorf(cluster.CodeConflict, "another operation is under way: %s by %s, running on %s since %s: %s",
+		l.Kind, l.Actor, l.Node, l.Since.Format(time.DateTime), remedy)
 }

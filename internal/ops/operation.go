@@ -22,6 +22,10 @@ const (
 	Commit
 	// ReplicaOutage marks an operation that may leave the primary without a replica. In strict mode its plan warns of that.
 	ReplicaOutage
+	// Urgent takes the cluster lock from an operation that is in a step of [Yielding].
+	Urgent
+	// Query marks an operation whose only effect is its answer. It has no record, and ends with its request.
+	Query
 )
 
 // Spec is a type-erased [Operation] that decodes its own request.
@@ -30,6 +34,10 @@ type Spec struct {
 	Needs Needs
 	Plan  func(ctx context.Context, n *node.Node, req json.RawMessage) (api.Plan, error)
 	Run   func(ctx context.Context, n *node.Node, r *Run, req json.RawMessage) (any, error)
+	// Command, if set, returns the command line of a request. An equal request attaches to the running operation. See [Long].
+	Command func(req json.RawMessage) string
+	// Unfinished, if set, returns the work that is left, or nil. It only reads memory. See [Resumable].
+	Unfinished func(resumePoint json.RawMessage) *Unfinished
 }
 
 // Implement returns the Spec that serves op. The optional plan describes the steps of run, or returns the refusal that run

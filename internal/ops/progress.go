@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 const ProgressInterval = 10 * time.Second
 
 // WithProgress runs do and reports its progress on the named node until it returns.
-// poll returns the copied fraction from 0 to 1, or a text to print instead. Zero values print nothing.
+// poll returns the copied fraction from 0 to 1, and optionally a text to print instead. Zero values print nothing.
 func WithProgress[T any](steps Steps, name string, poll func() (copied float64, text string), do func() (T, error)) (T, error) {
 	answer := make(chan node.Result[T], 1)
 	go func() {
@@ -27,10 +28,12 @@ func WithProgress[T any](steps Steps, name string, poll func() (copied float64, 
 		case <-tick.C:
 		}
 		copied, text := poll()
-		if text == "" && copied > 0 {
-			text = meter.Describe(copied, time.Now())
+		if copied > 0 {
+			text = cmp.Or(text, meter.Describe(copied, time.Now()))
 		}
-		if text != "" {
+		if run, isRun := steps.(*Run); isRun && copied > 0 {
+			run.Progress(copied, meter.remaining(), name+": "+text)
+		} else if text != "" {
 			steps.Report("%s: %s", name, text)
 		}
 	}
@@ -59,4 +62,12 @@ func (m *CopyMeter) Describe(copied float64, now time.Time) string {
 	}
 	m.copied, m.advanced = copied, now
 	return FormatCopyProgress(copied, now.Sub(m.started))
+}
+
+// remaining returns the estimate of the last line of [CopyMeter.Describe], or 0 if it has none.
+func (m *CopyMeter) remaining() time.Duration {
+	if m.polled.After(m.advanced) {
+		return 0
+	}
+	return EstimateRemaining(m.copied, m.advanced.Sub(m.started))
 }

@@ -2,38 +2,62 @@ package ops
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
 
-// operationTimeout applies if the request has no timeout.
-const operationTimeout = time.Hour
+const (
+	// maxEndedRuns limits the ended operations whose steps this node keeps in memory.
+	maxEndedRuns = 20
+	// stopGrace lets an operation that has stopped its own daemon send its result.
+	stopGrace = 2 * time.Second
+)
 
-// Runner runs operations on this node. Each stops with the command that requested it.
+// Runner owns the operations of this node, and finds those of the others.
 type Runner struct {
 	n            *node.Node
 	saveSnapshot func(context.Context, *Run) error
 	specs        map[string]Spec
+	saveRequests chan struct{}
+	stopping     atomic.Bool
 
-	mu     sync.Mutex
-	cancel map[string]context.CancelCauseFunc // running operations by ID
+	mu       sync.Mutex
+	requests map[string]context.CancelCauseFunc // by the ID that the client chose
+	runs     []*Run                             // oldest first
 }
 
 // NewRunner returns a Runner for specs. save takes a snapshot of the cluster state.
 func NewRunner(n *node.Node, save func(context.Context, *Run) error, specs ...Spec) *Runner {
-	r := &Runner{n: n, saveSnapshot: save, specs: map[string]Spec{}, cancel: map[string]context.CancelCauseFunc{}}
+	r := &Runner{
+		n: n, saveSnapshot: save, specs: map[string]Spec{}, saveRequests: make(chan struct{}, 1),
+		requests: map[string]context.CancelCauseFunc{},
+	}
 	r.Add(specs...)
 	return r
+}
+
+// Feature declares the records of operations, and the job that handles those whose node died.
+func (r *Runner) Feature() Feature {
+	return Feature{
+		Tasks: func() {
+			readTask.Register(r.n, r.serveRead)
+			stopTask.Register(r.n, r.serveStop)
+		},
+		Loops:    Loops{"keep the records of operations": r.keepRecords},
+		DataJobs: []schedule.Job{newAdopter(r).job()},
+		Report:   func(_ context.Context, report *api.Report) { report.Operations = r.Running() },
+		Keys:     []string{LockKey(r.n)},
+		Load:     r.loadLock,
+	}
 }
 
 // Add adds operations, before the first one runs.
@@ -61,113 +85,78 @@ func (r *Runner) Find(name string) (Spec, error) {
 	return spec, nil
 }
 
-// ErrInterrupted means that the operator canceled the operation.
-var ErrInterrupted = errors.New("interrupted")
+// Running returns the operations that this node runs now.
+func (r *Runner) Running() (running []api.Operation) {
+	for _, run := range r.localRuns() {
+		if rec := run.snapshot(); rec.State == api.OperationRunning {
+			running = append(running, rec.public())
+		}
+	}
+	return running
+}
 
-// Interrupt cancels an operation on this node at the operator's request.
-func (r *Runner) Interrupt(id string) error {
+// Interrupt cancels the operation of a request to this node.
+func (r *Runner) Interrupt(requestID string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	cancel, ok := r.cancel[id]
+	cancel, ok := r.requests[requestID]
 	if !ok {
-		return cluster.Errorf(cluster.CodeConflict, "the operation is no longer running")
+		return errNotRunning()
 	}
 	cancel(ErrInterrupted)
 	return nil
 }
 
-func (r *Runner) register(id string, cancel context.CancelCauseFunc) (unregister func()) {
+func errNotRunning() error {
+	return cluster.Errorf(cluster.CodeConflict, "the operation is no longer running")
+}
+
+func (r *Runner) register(requestID string, cancel context.CancelCauseFunc) (unregister func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.cancel[id] = cancel
+	r.requests[requestID] = cancel
 	return func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		delete(r.cancel, id)
+		delete(r.requests, requestID)
 	}
 }
 
-// Do runs an operation to completion and sends its steps and result to out.
-func (r *Runner) Do(ctx context.Context, spec Spec, req api.OperationRequest, out func(api.OperationLine)) api.OperationLine {
-	run := NewRun(spec.Name, req.Actor+"@"+r.n.Config.Name, r.n.Log, out)
-	defer func() { // after a panic too: a restart may be waiting for it
-		if run.afterReply != nil {
-			run.afterReply()
+// publish makes a run visible, and forgets the oldest of those that have ended.
+func (r *Runner) publish(run *Run) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.runs) >= maxEndedRuns {
+		if i := slices.IndexFunc(r.runs, func(old *Run) bool { return old.snapshot().State != api.OperationRunning }); i >= 0 {
+			r.runs = slices.Delete(r.runs, i, i+1)
 		}
-	}()
-	result := r.do(ctx, spec, req, run)
-	out(result)
-	return result
+	}
+	r.runs = append(r.runs, run)
+	r.requestSave()
 }
 
-func (r *Runner) do(ctx context.Context, spec Spec, req api.OperationRequest, run *Run) api.OperationLine {
-	if req.Timeout <= 0 {
-		req.Timeout = operationTimeout
-	}
-	ctx, stop := context.WithTimeoutCause(ctx, req.Timeout, fmt.Errorf("not done within %s", req.Timeout))
-	defer stop()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer r.register(req.ID, cancel)()
-
-	var result any
-	var err error
-	if req.DryRun {
-		result, err = plan(ctx, r.n, spec, req.Request)
-	} else {
-		result, err = r.lockAndRun(ctx, cancel, spec, run, req.Request)
-	}
-	if err == nil {
-		data, err := json.Marshal(result)
-		if err == nil && req.DryRun {
-			return api.OperationLine{Done: true, Result: data}
-		}
-		if err == nil {
-			r.n.Event(api.EventOperation, "", run.Actor(), "%s is done", spec.Name)
-			return api.OperationLine{Done: true, Result: data}
-		}
-		return api.OperationLine{Done: true, Error: &cluster.Error{Code: cluster.CodeUnavailable, Message: "encode result: " + err.Error()}}
-	}
-	// The cause of a cancellation is more useful than the call that it interrupted.
-	var refusal *cluster.Error
-	if !errors.As(err, &refusal) {
-		if cause := context.Cause(ctx); errors.Is(cause, ErrInterrupted) {
-			err = cause
-		} else if cause != nil {
-			err = fmt.Errorf("%w: %w", cause, err)
-		}
-		refusal = &cluster.Error{Code: cluster.CodeUnavailable, Message: err.Error()}
-	}
-	abortState := run.AbortState()
-	r.n.Log.Warn("operation failed", "kind", spec.Name, "actor", run.Actor(), "err", err, "left", abortState)
-	if abortState != "" { // changes had begun
-		r.n.Event(api.EventOperation, "", run.Actor(), "%s has failed: %s; %s", spec.Name, err, abortState)
-	}
-	return api.OperationLine{Done: true, Error: refusal, Left: abortState}
+func (r *Runner) localRuns() []*Run {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.runs)
 }
 
-func plan(ctx context.Context, n *node.Node, spec Spec, req json.RawMessage) (api.Plan, error) {
-	if spec.Plan == nil {
-		return api.Plan{}, cluster.Errorf(cluster.CodeBadRequest, "%s does not support a dry run", spec.Name)
+// localRun returns this node's last attempt at an operation, or nil.
+func (r *Runner) localRun(id string) *Run {
+	for _, run := range slices.Backward(r.localRuns()) {
+		if run.snapshot().ID == id {
+			return run
+		}
 	}
-	return spec.Plan(ctx, n, req)
+	return nil
 }
 
-func (r *Runner) lockAndRun(ctx context.Context, cancel context.CancelCauseFunc, spec Spec, run *Run, req json.RawMessage) (any, error) {
-	if spec.Needs&Lock != 0 {
-		unlock, err := acquireLock(ctx, r.n, cancel, run)
-		if err != nil {
-			return nil, err
+// stop ends the operations of a daemon that stops.
+func (r *Runner) stop() {
+	r.stopping.Store(true)
+	time.AfterFunc(stopGrace, func() {
+		for _, run := range r.localRuns() {
+			run.cancel(errDaemonStops)
 		}
-		defer unlock()
-	}
-	if spec.Needs&Snapshot != 0 {
-		if err := r.saveSnapshot(ctx, run); err != nil {
-			return nil, err
-		}
-	}
-	if mayStopWrites(spec.Needs, r.n.World()) { // --yes skips the plan
-		run.Report("note: %s", strictWarning)
-	}
-	return spec.Run(ctx, r.n, run, req)
+	})
 }

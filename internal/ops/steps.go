@@ -28,13 +28,21 @@ func (r *Reporter) Detail(format string, args ...any) { r.Detailf(format, args..
 // IfAborted records in AbortState the state that a failure would leave.
 func (r *Reporter) IfAborted(format string, args ...any) { r.AbortState = fmt.Sprintf(format, args...) }
 
-// FormatCopyProgress describes the copied fraction (0 to 1) and the remaining time at the same rate. The first files allow no estimate.
+// FormatCopyProgress describes the copied fraction (0 to 1) and the remaining time.
 func FormatCopyProgress(done float64, elapsed time.Duration) string {
-	if done < 0.01 {
+	remaining := EstimateRemaining(done, elapsed)
+	if remaining == 0 {
 		return "less than 1 % copied"
 	}
-	remaining := time.Duration(float64(elapsed) * (1 - done) / done)
-	return fmt.Sprintf("%.0f %% copied, about %s left", 100*done, max(remaining, time.Second).Round(time.Second))
+	return fmt.Sprintf("%.0f %% copied, about %s left", 100*done, remaining)
+}
+
+// EstimateRemaining assumes a constant rate. It returns 0 for the first files, which allow no estimate.
+func EstimateRemaining(done float64, elapsed time.Duration) time.Duration {
+	if done < 0.01 {
+		return 0
+	}
+	return max(time.Duration(float64(elapsed)*(1-done)/done), time.Second).Round(time.Second)
 }
 
 // NewLogReporter returns a Reporter that logs the steps of unattended work.

@@ -122,16 +122,8 @@ func (r *responder) checkSwitchover(ctx context.Context) error {
 	if time.Now().Before(r.retryAt) {
 		return errors.New(r.switchFailure)
 	}
-	c, err := r.n.Etcd()
-	if err != nil {
+	if err := r.Runner.CheckUrgent(ctx); err != nil {
 		return err
-	}
-	lock, err := c.Get(ctx, ops.LockKey(r.n))
-	if err != nil {
-		return err
-	}
-	if lock.Count > 0 {
-		return errors.New("another operation is running")
 	}
 	o, _, err := switchover.Observe(ctx, r.n)
 	if err == nil && o.Leader == r.n.Config.Name { // the status lags behind a switchover
@@ -142,7 +134,7 @@ func (r *responder) checkSwitchover(ctx context.Context) error {
 }
 
 func (r *responder) switchOver(ctx context.Context, notBefore time.Time) {
-	spec := ops.Implement(api.OpSwitchover, ops.Lock|ops.DataNode, nil,
+	spec := ops.Implement(api.OpSwitchover, ops.Lock|ops.Urgent|ops.DataNode, nil,
 		func(ctx context.Context, n *node.Node, run *ops.Run, _ api.SwitchoverRequest) (any, error) {
 			// If the role has moved meanwhile, a switchover would bring it back to this host.
 			if l, err := n.Leadership(ctx); err != nil || l.Serving() != n.Config.Name {

@@ -14,7 +14,7 @@ import (
 // rewatchDelay is the pause before the event log is read, at the start and after a failure.
 const rewatchDelay = 5 * time.Second
 
-// emergency is an event that must be sent.
+// emergency is an event that must be sent: pgha gave something up, or an operation ended with no command attached.
 type emergency struct {
 	api.Event
 	// seen is when this node learned of it. The event's own time is from another clock.
@@ -45,7 +45,8 @@ func (m *Manager) watchEmergencies(ctx context.Context) error {
 func (m *Manager) addEmergency(e emergency) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if e.Emergency && !slices.ContainsFunc(m.emergencies, func(known emergency) bool { return known.key() == e.key() }) {
+	mustSend := e.Emergency || e.Operation != ""
+	if mustSend && !slices.ContainsFunc(m.emergencies, func(known emergency) bool { return known.key() == e.key() }) {
 		m.emergencies = append(m.emergencies[max(0, len(m.emergencies)-maxQueued+1):], e)
 	}
 }
@@ -62,12 +63,24 @@ func (d *decision) addEmergencies(o observation) {
 			continue
 		}
 		d.sent.put(e.key(), o.status.At, nil)
-		line, remedy, hasRemedy := strings.Cut(e.Node+": "+e.Text, "; to do: ")
-		if !hasRemedy {
-			remedy = "see pgha help full-disk"
-		}
-		m := newMessage(o.status, kindEmergency, api.SeverityWarning, "EMERGENCY: "+line, line, "To do: "+remedy)
+		m := e.message(o.status)
 		m.ID = e.key()
 		d.messages = append(d.messages, m)
 	}
+}
+
+func (e emergency) message(s api.Status) api.Notification {
+	if e.Operation != "" {
+		severity := api.SeverityWarning
+		if e.Outcome == api.OperationDone {
+			severity = api.SeverityNote
+		}
+		details := fmt.Sprintf("Requested by %s. Details: pgha operation follow %s", e.Actor, e.Operation)
+		return newMessage(s, kindOperation, severity, "OPERATION: "+e.Text, details, e.Text)
+	}
+	line, remedy, hasRemedy := strings.Cut(e.Node+": "+e.Text, "; to do: ")
+	if !hasRemedy {
+		remedy = "see pgha help full-disk"
+	}
+	return newMessage(s, kindEmergency, api.SeverityWarning, "EMERGENCY: "+line, line, "To do: "+remedy)
 }

@@ -13,6 +13,7 @@ import (
 const (
 	kindFailover  = "failover"
 	kindEmergency = "emergency"
+	kindOperation = "operation"
 	kindProblem   = "problem"
 	kindResolved  = "resolved"
 	kindReminder  = "reminder"

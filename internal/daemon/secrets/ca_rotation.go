@@ -128,10 +128,29 @@ func (m *Manager) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 	if err != nil {
 		return api.RotateCAResult{}, err
 	}
-	resumeCommand := "pgha rotate ca" + caFlags[req.Step]
-	if req.Step == api.RotateCABack { // resuming must not roll back a further step
-		resumeCommand = "pgha rotate ca" + node.CAFlag(state.Phase)
+	return m.awaitRotation(ctx, o, state)
+}
+
+func rotationCommand(req api.RotateCARequest) ops.CommandLine {
+	return ops.CommandLine("pgha rotate ca"+caFlags[req.Step]).Flag("former-destroyed", req.FormerDestroyed)
+}
+
+// unfinishedRotation returns the wait for a step that is stored, and that the members apply by themselves.
+func (m *Manager) unfinishedRotation(step *int64) *ops.Unfinished {
+	state := m.World().CA
+	if step == nil || state == nil || state.Step != *step {
+		return nil
 	}
+	return &ops.Unfinished{Watches: true, Delay: ops.CommandDelay, Run: func(ctx context.Context, o *ops.Run) (any, error) {
+		return m.awaitRotation(ctx, o, state)
+	}}
+}
+
+// awaitRotation waits until every member has applied the state.
+func (m *Manager) awaitRotation(ctx context.Context, o *ops.Run, state *cluster.CAState) (api.RotateCAResult, error) {
+	resumeCommand := "pgha rotate ca" + node.CAFlag(state.Phase) // repeating --back would roll back a further step
+	o.ContinueWith(resumeCommand)
+	o.SaveResumePoint(state.Step)
 	o.IfAborted("%s; every node applies this step automatically, and %s resumes waiting", node.DescribeCA(state), resumeCommand)
 	m.Wake()
 	doneMsg := map[cluster.CAPhase]string{
@@ -139,7 +158,7 @@ func (m *Manager) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 		cluster.CASign:  "all services use certificates from the new CA",
 		cluster.CADone:  "all services trust only one CA",
 	}[state.Phase]
-	_, err = m.waitForConfirmations(ctx, o, doneMsg, func(cluster.Member) bool { return true },
+	_, err := m.waitForConfirmations(ctx, o, doneMsg, func(cluster.Member) bool { return true },
 		func(t cluster.RotationProgress) bool { return t.CA >= state.Step }, false)
 	var timeout *unconfirmedError
 	if errors.As(err, &timeout) {

@@ -13,10 +13,11 @@ import (
 // Feature declares the passwords, the certificates and their rotation.
 func (m *Manager) Feature(runner *ops.Runner, isPrimary func() bool) ops.Feature {
 	const needs = ops.Lock | ops.DataNode
+	rotateCA := ops.Implement(api.OpRotateCA, needs|ops.Snapshot, m.planCA, m.rotateCA)
 	return ops.Feature{
 		Operations: []ops.Spec{
 			ops.Implement(api.OpRotatePasswords, needs|ops.Snapshot, m.planPasswords, m.rotatePasswords),
-			ops.Implement(api.OpRotateCA, needs|ops.Snapshot, m.planCA, m.rotateCA),
+			ops.Resumable(ops.Long(rotateCA, rotationCommand), m.unfinishedRotation),
 			ops.Implement(api.OpRenewCerts, needs, m.planCerts, m.renewMemberCerts),
 			ops.Implement(api.OpIssueClientCert, ops.DataNode, m.planClientCert, m.issueClientCert),
 			ops.Implement(api.OpServerCert, needs, m.planServerCert, m.changeServerCert),

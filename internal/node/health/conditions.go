@@ -34,8 +34,7 @@ func clusterConditions(o observation) (out api.Conditions) {
 		out = append(out, c.ShownAs(c.String()+" when you are done"))
 	}
 	if r := o.restoring; r != nil {
-		out = append(out,
-			api.CodeRestoreRunning.New(r.What+" has not finished", "wait; if the command was interrupted, resume it with "+r.GoOn))
+		out = append(out, api.CodeRestoreRunning.New(r.What+" has not finished", restoreAdvice(*r)))
 	}
 	return append(out, o.problems...)
 }

@@ -45,6 +45,7 @@ var electionGracePeriod = node.ReconcileInterval.Idle() + 3*time.Second
 
 // Evaluate builds the cluster status from the members' reports, including this node's.
 func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[string]api.Report) api.Status {
+	w = markStopped(w, reports)
 	self := reports[n.Config.Name]
 	s := api.Status{Cluster: n.State.ClusterName, ClusterID: n.State.ClusterID,
 		SeenBy: n.Config.Name, At: time.Now(), Waiting: self.Waiting}
@@ -98,6 +99,7 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	s.Generation = n.Generation()
 	s.Floating = floatingStatus(w, reports)
 	s.Problems, s.Paused = self.Problems, w.View.Paused
+	s.Operations = runningOperations(w, reports)
 	s.Restoring = w.Restoring
 	s.Undo = w.Undo
 	s.Major = w.Major

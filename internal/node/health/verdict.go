@@ -102,8 +102,8 @@ func assess(o observation) verdict {
 		return v
 	case o.restoring != nil && !o.restoring.Serves:
 		v.health, v.outage = api.NoLeader, api.CodeRestoreRunning
-		v.text = fmt.Sprintf("%s is in progress on %s (started %s): clients are blocked until the database is verified",
-			o.restoring.What, o.restoring.Node, o.restoring.Since.UTC().Format("15:04:05Z"))
+		v.text = fmt.Sprintf("%s %s on %s (started %s): clients are blocked until the database is verified",
+			o.restoring.What, progressVerb(o.restoring.Stopped), o.restoring.Node, o.restoring.Since.UTC().Format("15:04:05Z"))
 		if slices.Contains(unreachableNames(o.members, func(api.MemberStatus) bool { return true }), o.restoring.Node) {
 			v.text = o.restoring.Node + " does not answer; " + v.text
 		}
@@ -111,8 +111,8 @@ func assess(o observation) verdict {
 		return v
 	case o.major != nil && !o.major.Serves:
 		v.health, v.outage = api.NoLeader, api.CodeMajorUpgrade
-		v.text = fmt.Sprintf("%s is in progress on %s (started %s): clients wait until it finishes",
-			o.major, o.major.Node, o.major.Since.UTC().Format("15:04:05Z"))
+		v.text = fmt.Sprintf("%s %s on %s (started %s): clients wait until it finishes",
+			o.major, progressVerb(o.major.Stopped), o.major.Node, o.major.Since.UTC().Format("15:04:05Z"))
 		return v
 	case o.unreachableLeader != "":
 		v.health, v.outage = api.NoLeader, api.CodePrimaryUnreachable
@@ -181,7 +181,7 @@ func restoringToDo(r api.Restoring, members []api.MemberStatus) []string {
 			fmt.Sprintf("then resume with %s; if %s is lost for good: %s, then pgha restore undo",
 				r.GoOn, r.Node, RemoveCommand(members, r.Node)))
 	}
-	return []string{"wait; if the command was interrupted, resume it with " + r.GoOn}
+	return []string{restoreAdvice(r)}
 }
 
 // RemoveCommand returns the command that removes a permanently lost member.

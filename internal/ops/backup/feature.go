@@ -14,7 +14,7 @@ import (
 func (m *Manager) Feature(runner *ops.Runner, isPrimary func() bool) ops.Feature {
 	return ops.Feature{
 		Operations: []ops.Spec{
-			ops.Implement(api.OpBackupNow, ops.DataNode, m.planBackup, m.runBackup),
+			ops.Long(ops.Implement(api.OpBackupNow, ops.DataNode, m.planBackup, m.runBackup), backupCommand),
 			ops.Implement(api.OpBackupOn, ops.DataNode, m.planEnable, m.enable),
 			ops.Implement(api.OpBackupOff, ops.DataNode, m.planDisable, m.disable),
 		},
@@ -43,4 +43,11 @@ func (m *Manager) Feature(runner *ops.Runner, isPrimary func() bool) ops.Feature
 			r.Postgres.Archive = m.ArchiveReport(r.Postgres.Role == api.Primary)
 		},
 	}
+}
+
+func backupCommand(req api.BackupRequest) ops.CommandLine {
+	if req.Node != "" { // only the schedule asks for one node's backup
+		return ""
+	}
+	return ops.CommandLine("pgha backup now").Flag("full", req.Full)
 }

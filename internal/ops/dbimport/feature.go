@@ -12,13 +12,31 @@ func Feature(n *node.Node, command Command, ownsGate func() bool) ops.Feature {
 	const changes = ops.DataNode | ops.Commit
 	return ops.Feature{
 		Operations: []ops.Spec{
-			implement(api.OpImportCheck, ops.DataNode, nil, (*job).planStart, (*job).checkRequest),
-			implement(api.OpImport, changes, command, (*job).planStart, (*job).start),
-			implement(api.OpImportStatus, ops.DataNode, nil, (*job).planStatus, (*job).status),
-			implement(api.OpImportVerify, ops.DataNode, nil, (*job).planStatus, (*job).rehearse),
-			implement(api.OpImportFinish, changes, command, (*job).planFinish, (*job).finish),
+			implement(api.OpImportCheck, ops.DataNode|ops.Query, nil, (*job).planStart, (*job).checkRequest),
+			ops.Long(implement(api.OpImport, changes, command, (*job).planStart, (*job).start), startCommand),
+			implement(api.OpImportStatus, ops.DataNode|ops.Query, nil, (*job).planStatus, (*job).status),
+			implement(api.OpImportVerify, ops.DataNode|ops.Query, nil, (*job).planStatus, (*job).rehearse),
+			ops.Long(implement(api.OpImportFinish, changes, command, (*job).planFinish, (*job).finish), finishCommand),
 			implement(api.OpImportAbort, changes, nil, (*job).planAbort, (*job).abort),
 		},
 		DataJobs: []schedule.Job{monitorJob(n, ownsGate), passwordsJob(n, ownsGate)},
 	}
+}
+
+// startCommand names the source without its password.
+func startCommand(req api.ImportRequest) ops.CommandLine {
+	from, err := parseSource(req.Source)
+	if err != nil {
+		return "" // the import reports the error
+	}
+	command := ops.CommandLine("pgha import --from-file FILE").Option("db", req.Database).Option("locale", req.Locale)
+	command = command.Flag("offline", req.Offline).Flag("skip-counts", req.SkipCounts)
+	for _, name := range req.SkipExtensions {
+		command = command.Option("skip-extension", name)
+	}
+	return (command + " # FILE has the URL of").Arg(api.Printable(from.String()))
+}
+
+func finishCommand(req api.ImportEndRequest) ops.CommandLine {
+	return ops.CommandLine("pgha import finish").Option("db", req.Database).Flag("skip-counts", req.SkipCounts)
 }

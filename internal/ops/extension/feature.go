@@ -17,7 +17,7 @@ func Feature(n *node.Node, local *programs.Manager, runner *ops.Runner) ops.Feat
 		Operations: []ops.Spec{
 			ops.Implement(api.OpExtensionAdd, ops.Lock|ops.DataNode|ops.Commit, a.plan, a.add),
 			ops.Implement(api.OpExtensionDrop, ops.DataNode|ops.Commit, planDrop, drop),
-			ops.Implement(api.OpExtensionList, ops.DataNode, ops.Shows[api.ExtensionRequest]("the extensions"), list),
+			ops.Implement(api.OpExtensionList, ops.DataNode|ops.Query, ops.Shows[api.ExtensionRequest]("the extensions"), list),
 		},
 		Tasks: func() {
 			installTask.Register(n, func(ctx context.Context, in api.ExtensionRequest) (node.None, error) {

@@ -20,8 +20,9 @@ func Feature(n *node.Node, isPrimary func() bool) ops.Feature {
 	verifyAll := func(ctx context.Context, n *node.Node, op *ops.Run, _ struct{}) (api.DataReport, error) {
 		return Verify(ctx, n, op, Options{})
 	}
+	verify := ops.Implement(api.OpVerifyData, ops.DataNode, ops.Shows[struct{}]("whether the data is intact"), verifyAll)
 	return ops.Feature{
-		Operations: []ops.Spec{ops.Implement(api.OpVerifyData, ops.DataNode, ops.Shows[struct{}]("whether the data is intact"), verifyAll)},
+		Operations: []ops.Spec{ops.Long(verify, ops.Always("pgha doctor --data"))},
 		Tasks:      func() { registerTasks(n) },
 		DataJobs:   []schedule.Job{verificationJob(n, isPrimary)},
 		Keys:       []string{Key},

@@ -147,9 +147,13 @@ func (v *verification) run(ctx context.Context, steps ops.Steps) (api.DataReport
 		subject = v.names()[0]
 	}
 	steps.Report("verifying the data of %s", subject)
-	found, err := ops.WithProgress(steps, "read so far",
-		func() (float64, string) { return 0, v.progress(ctx) },
-		func() (datacheck.Findings, error) { return v.findDamage(ctx) })
+	var found datacheck.Findings
+	err := ops.Yielding(ctx, steps, func() (err error) {
+		found, err = ops.WithProgress(steps, "read so far",
+			func() (float64, string) { return v.progress(ctx) },
+			func() (datacheck.Findings, error) { return v.findDamage(ctx) })
+		return err
+	})
 	if err != nil {
 		return api.DataReport{}, fmt.Errorf("verify the data: %w", err)
 	}
@@ -247,18 +251,22 @@ func (v *verification) scanAll(ctx context.Context, horizon uint64) error {
 	return context.Cause(ctx)
 }
 
-func (v *verification) progress(ctx context.Context) string {
+func (v *verification) progress(ctx context.Context) (slowest float64, text string) {
 	if v.scheduled {
-		return ""
+		return 0, ""
 	}
 	var parts []string
 	for _, p := range v.participants {
 		bytes, err := progressTask.RunOn(ctx, v.n, p.member, node.None{})
 		if done := uint64(bytes); err == nil && !p.sizesOnly {
+			part := float64(done) / float64(max(done, v.totalBytes, 1))
+			if len(parts) == 0 || part < slowest {
+				slowest = part
+			}
 			parts = append(parts, config.FormatBytes(done)+" of "+config.FormatBytes(max(done, v.totalBytes))+" on "+p.member.Name)
 		}
 	}
-	return strings.Join(parts, ", ")
+	return slowest, strings.Join(parts, ", ")
 }
 
 func (v *verification) recordEvents(stored states) {

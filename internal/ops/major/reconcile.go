@@ -17,7 +17,6 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
-	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgtool"
 )
@@ -27,6 +26,7 @@ func (u *Upgrader) LoadState(ctx context.Context, store *cluster.Reader, w *node
 	state, err := u.state.Read(ctx, store)
 	if err == nil {
 		w.Major, w.MajorChangedAt = state.status(), state.Changed
+		w.MajorIsDriven = u.unfinished(nil) != nil
 	}
 	return err
 }
@@ -63,15 +63,6 @@ func (u *Upgrader) Reconcile(ctx context.Context) error {
 		return nil // Patroni waits for etcd too
 	}
 	self := u.n.Config.Name
-	if (state.canAbort() || state.Phase == phasePrepareRollback) && !u.hasActiveOperation(ctx) {
-		ctx, cancel := context.WithTimeout(ctx, 2*ops.QuorumTimeout) // do not stall the pass
-		defer cancel()
-		if state.canAbort() {
-			return u.abort(ctx, "the command was interrupted")
-		}
-		_, err := u.transition(ctx, phasePrepareRollback, func(state *upgradeState) { state.Phase = phaseCopy })
-		return err
-	}
 	major := decideMajor(*state, self)
 	nodeMode := decideMode(*state, self)
 	needsSwitch := major != 0 && major != u.n.Config.PGMajor()
@@ -113,18 +104,6 @@ func (u *Upgrader) Reconcile(ctx context.Context) error {
 		return u.switchVersion(*state, major)
 	}
 	return nil
-}
-
-// hasActiveOperation reports whether an operation holds the cluster lock, and so may still drive the upgrade. It returns true on errors.
-func (u *Upgrader) hasActiveOperation(ctx context.Context) bool {
-	client, err := u.n.Etcd()
-	if err != nil {
-		return true
-	}
-	ctx, cancel := context.WithTimeout(ctx, ops.QuorumTimeout)
-	defer cancel()
-	r, err := client.Get(ctx, ops.LockKey(u.n))
-	return err != nil || len(r.Kvs) > 0
 }
 
 // abort returns all nodes to the old version, without data loss.

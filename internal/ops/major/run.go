@@ -176,13 +176,9 @@ func (p preflight) describe(req api.MajorRequest) api.Plan {
 }
 
 // run executes the operation. After an interruption, the steps that must not wait for an operator continue automatically: see
-// [Upgrader.Reconcile] and [Upgrader.RunPhaseLoop].
+// [Upgrader.unfinished] and [Upgrader.phaseJob].
 func (u *Upgrader) run(ctx context.Context, n *node.Node, run *ops.Run, req api.MajorRequest) (out api.MajorResult, err error) {
-	u.pendingReplies.Add(1)
-	run.AfterReply(func() {
-		u.pendingReplies.Add(-1)
-		n.Wake()
-	})
+	u.delayRestart(run)
 	state, _, err := u.state.Fetch(ctx)
 	if err != nil {
 		return out, err
@@ -229,7 +225,11 @@ func (u *Upgrader) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o pr
 		}
 	}
 	run.Report("%s: testing the upgrade without downtime", primary.Name)
-	rehearsal, err := RehearseTask.RunOn(ctx, n, primary, Request{From: versions.From, To: versions.To, CheckOnly: req.Check})
+	var rehearsal RehearsalResult
+	err = ops.Yielding(ctx, run, func() (err error) {
+		rehearsal, err = RehearseTask.RunOn(ctx, n, primary, Request{From: versions.From, To: versions.To, CheckOnly: req.Check})
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -382,6 +382,15 @@ func (u *Upgrader) abortAndWait(ctx context.Context, run *ops.Run, cause error) 
 
 // waitForCompletion reports progress until the upgrade or rollback ends, or this daemon must restart.
 func (u *Upgrader) waitForCompletion(ctx context.Context, run *ops.Run, out *api.MajorResult) error {
+	run.SaveResumePoint(api.MajorResult{From: out.From, To: out.To})
+	err := ops.Yielding(ctx, run, func() error { return u.watchPhases(ctx, run, out) })
+	if err == nil && out.Again {
+		run.ResumeAfterRestart()
+	}
+	return err
+}
+
+func (u *Upgrader) watchPhases(ctx context.Context, run *ops.Run, out *api.MajorResult) error {
 	wake := switchover.NewPatroniWaker(u.n)
 	served := false
 	return poll.Report(ctx, run, outagePollInterval, "wait for the upgrade of PostgreSQL",
@@ -452,6 +461,7 @@ func (u *Upgrader) rollBack(ctx context.Context, run *ops.Run, o preflight, disc
 
 // switchToOldVersion stops the new version everywhere and starts the old version on the rollback node.
 func (u *Upgrader) switchToOldVersion(ctx context.Context, run *ops.Run, state upgradeState, out *api.MajorResult) error {
+	run.NeedsNodes(state.RollbackNode)
 	run.IfAborted("PostgreSQL %d is stopping: resume with pgha upgrade postgres --back", state.To)
 	run.Report("stopping PostgreSQL %d", state.To)
 	for name, a := range HaltTask.RunOnAll(ctx, u.n, node.None{}) {

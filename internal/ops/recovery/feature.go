@@ -13,7 +13,7 @@ func (r *Recovery) Feature() ops.Feature {
 		Operations: []ops.Spec{
 			ops.Implement(api.OpRecoverQuorum, 0, r.planOperation, r.recoverQuorum),
 			ops.Implement(api.OpSnapshotRestore, 0, r.planOperation, r.restoreSnapshot),
-			ops.Implement(api.OpSiteMove, ops.DataNode, r.planMove, r.moveSite),
+			ops.Long(ops.Implement(api.OpSiteMove, ops.DataNode, r.planMove, r.moveSite), r.moveCommand),
 		},
 		Endpoints: []node.Endpoint{
 			node.Operator.Allow("POST /v1/recovery", r.planHandler),
@@ -22,4 +22,9 @@ func (r *Recovery) Feature() ops.Feature {
 		},
 		Jobs: []schedule.Job{r.snapshotJob()},
 	}
+}
+
+// moveCommand names this node, because the same command on another node moves the primary there.
+func (r *Recovery) moveCommand(req api.SiteMoveRequest) ops.CommandLine {
+	return (ops.CommandLine("pgha site move").Flag("allow-data-loss", req.AllowDataLoss) + " # on").Arg(r.Config.Name)
 }

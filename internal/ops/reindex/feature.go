@@ -12,8 +12,12 @@ func Feature(n *node.Node) ops.Feature {
 	return ops.Feature{
 		Operations: []ops.Spec{
 			ops.Implement(api.OpCollationRefresh, ops.DataNode, planRefresh, refresh),
-			ops.Implement(api.OpCollationReindex, ops.DataNode, planReindex, reindex),
+			ops.Long(ops.Implement(api.OpCollationReindex, ops.DataNode, planReindex, reindex), requestCommand),
 		},
 		Endpoints: []node.Endpoint{node.Operator.Allow("GET /v1/collations", node.Replies(n, List))},
 	}
+}
+
+func requestCommand(req api.CollationRequest) ops.CommandLine {
+	return ops.CommandLine("pgha collation reindex").Arg(req.Database)
 }

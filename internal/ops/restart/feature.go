@@ -13,7 +13,7 @@ import (
 func Feature(n *node.Node, local *programs.Manager, restartPostgres func(context.Context) error) ops.Feature {
 	return ops.Feature{
 		Operations: []ops.Spec{
-			ops.Implement(api.OpRestart, ops.Lock|ops.DataNode|ops.ReplicaOutage, planRestart, restart),
+			ops.Long(ops.Implement(api.OpRestart, ops.Lock|ops.DataNode|ops.ReplicaOutage, planRestart, restart), restartCommand),
 			ops.Implement(api.OpReload, ops.DataNode, planReload, reload),
 		},
 		Tasks: func() {
@@ -25,4 +25,8 @@ func Feature(n *node.Node, local *programs.Manager, restartPostgres func(context
 			})
 		},
 	}
+}
+
+func restartCommand(req api.RestartRequest) ops.CommandLine {
+	return ops.CommandLine("pgha restart").Flag("rolling", req.Rolling).Flag("pending", req.Pending).Arg(req.Node)
 }

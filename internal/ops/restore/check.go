@@ -22,7 +22,7 @@ var CheckTask = node.Task[node.None, api.RestoreCheck]{Name: "check-restore"}
 const schedulerInterval = 10 * time.Second
 
 // checkOperation runs [CheckTask] on the best node and stores the result.
-var checkOperation = ops.Implement(api.OpBackupCheck, ops.DataNode, planCheck, runCheck)
+var checkOperation = ops.Long(ops.Implement(api.OpBackupCheck, ops.DataNode, planCheck, runCheck), ops.Always("pgha backup check --now"))
 
 // checkIntegrity applies [check.Server.Verify], which may stop the server.
 func (s *scratchServer) checkIntegrity(ctx context.Context, c api.RestoreCheck, primaryTime time.Time) (api.RestoreCheck, error) {

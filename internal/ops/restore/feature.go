@@ -17,16 +17,17 @@ import (
 // feature of backups, whose report it extends.
 func (m *Manager) Feature(runner *ops.Runner) ops.Feature {
 	heartbeats := &heartbeatWriter{m: m}
+	inPlace := ops.Implement(api.OpRestore, ops.DataNode|ops.Lock|ops.ReplicaOutage, m.planInPlace, m.restoreInPlace)
 	return ops.Feature{
 		Operations: []ops.Spec{
-			ops.Implement(api.OpRestoreBeside, ops.DataNode, m.planBeside, m.runBeside),
+			implementCopy(api.OpRestoreBeside, ops.DataNode, besideArguments, m.planBeside, m.runBeside),
 			ops.Implement(api.OpRestoreDrop, ops.DataNode, planDrop, runDrop),
 			checkOperation,
-			ops.Implement(api.OpRestore, ops.DataNode|ops.Lock|ops.ReplicaOutage, m.planInPlace, m.restoreInPlace),
+			ops.Resumable(ops.Long(inPlace, inPlaceCommand), m.unfinished),
 			ops.Implement(api.OpBackupPoint, ops.DataNode, planPoint, CreatePoint),
-			ops.Implement(api.OpRestoreTable, ops.DataNode|ops.Commit, planTable, m.restoreTable),
-			ops.Implement(api.OpRestoreDatabase, ops.DataNode|ops.Commit, planDatabase, m.restoreDatabase),
-			ops.Implement(api.OpRestoreFind, ops.DataNode, planFind, m.findDrops),
+			implementCopy(api.OpRestoreTable, ops.DataNode|ops.Commit, tableArguments, planTable, m.restoreTable),
+			implementCopy(api.OpRestoreDatabase, ops.DataNode|ops.Commit, databaseArguments, planDatabase, m.restoreDatabase),
+			ops.Implement(api.OpRestoreFind, ops.DataNode|ops.Query, planFind, m.findDrops),
 		},
 		Endpoints: []node.Endpoint{
 			node.Operator.Allow("GET "+api.PathRestoreCheck, func(w http.ResponseWriter, req *http.Request) {
@@ -48,7 +49,7 @@ func (m *Manager) Feature(runner *ops.Runner) ops.Feature {
 			node.Operator.Allow("POST "+api.PathBesideRelay, api.Answers((&relay{Manager: m}).open)),
 		},
 		Tasks:     m.registerTasks,
-		DataLoops: ops.Loops{"resume an interrupted restore": m.ResumeInterrupted, "manage temporary instances": m.Run},
+		DataLoops: ops.Loops{"manage temporary instances": m.Run},
 		DataJobs: []schedule.Job{
 			external.GapsJob(m.n, m.host.OwnsGate),
 			heartbeats.job(),

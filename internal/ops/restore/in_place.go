@@ -94,7 +94,7 @@ func (m *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 	busy := m.currentJob
 	m.mu.Unlock()
 	if busy != "" {
-		return out, cluster.Errorf(cluster.CodeConflict, "%s is in progress on %s: wait, or cancel the command that started it",
+		return out, cluster.Errorf(cluster.CodeConflict, "%s is in progress on %s: follow or cancel it with pgha operation",
 			busy, m.n.Config.Name)
 	}
 	if !req.Discard {
@@ -425,6 +425,7 @@ func (m *Manager) restoreInPlace(ctx context.Context, n *node.Node, run *ops.Run
 
 // start does the work that needs no outage, and then stores the restore in etcd.
 func (m *Manager) start(ctx context.Context, n *node.Node, run *ops.Run, o preflight) error {
+	o.next.declare(n, run)
 	if o.leader != "" {
 		// The present state must stay restorable.
 		run.Report("%s: archiving the newest WAL", o.leader)
@@ -439,7 +440,7 @@ func (m *Manager) start(ctx context.Context, n *node.Node, run *ops.Run, o prefl
 		}
 	}
 	if o.copiesFirst() {
-		if err := prepareOn(ctx, n, run, o.next); err != nil {
+		if err := ops.Yielding(ctx, run, func() error { return prepareOn(ctx, n, run, o.next) }); err != nil {
 			return err
 		}
 		// The copy may have taken hours, so everything that allowed the restore is checked again.
@@ -487,6 +488,7 @@ func (m *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			return out, cluster.Errorf(cluster.CodeConflict, "%s is no longer a member, and %s ran there: pgha restore undo",
 				op.Node, op)
 		}
+		op.declare(n, run)
 		run.IfAborted("%s has not finished: resume with %s, see pgha status", op, op.resumeCommand())
 		var extraOps []clientv3.Op
 		switch op.Phase {
@@ -540,7 +542,7 @@ func (m *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			run.Report("%s: clients are served", op.Node)
 			op.Phase = phaseFollow
 		case phaseFollow:
-			if out, err = m.finish(ctx, n, run, member, op); err != nil {
+			if out, err = m.finish(ctx, n, run, op); err != nil {
 				return out, err
 			}
 			state.Current, state.Last = nil, &op
@@ -686,29 +688,35 @@ func awaitPrimary(ctx context.Context, n *node.Node, run *ops.Run, name string) 
 }
 
 // finish archives the new timeline and waits for the replicas to follow it.
-func (m *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, member cluster.Member, op operation) (api.Restored, error) {
+func (m *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, op operation) (api.Restored, error) {
 	out := api.Restored{Node: op.Node, To: op.To, Newest: op.Newest,
 		Aside: filepath.Join(filepath.Dir(filepath.Clean(n.Config.Postgres.DataDir)), op.Aside), Until: op.Stopped.Add(formerDataTTL)}
 	run.IfAborted("the database accepts writes, but its new timeline is not archived yet: repeat %s", op.resumeCommand())
-	run.Report("%s: archiving the new timeline", op.Node)
-	if err := archiveWALOn(ctx, n, op.Node); err != nil && !errors.Is(err, errWALDiscarded) { // backups may be off by now
+	primary, err := n.Primary(ctx) // a failover may have come before a resumption
+	if err != nil {
+		return out, errors.Join(ops.ErrNotReady, err)
+	}
+	run.Report("%s: archiving the new timeline", primary.Name)
+	if err := archiveWALOn(ctx, n, primary.Name); err != nil && !errors.Is(err, errWALDiscarded) { // backups may be off by now
 		return out, fmt.Errorf("archive the new timeline: %w", err)
 	}
-	s, err := TimelineArchivedTask.RunOn(ctx, n, member, node.None{})
+	s, err := TimelineArchivedTask.RunOn(ctx, n, primary, node.None{})
 	if err != nil {
-		return out, wrapNodeError(op.Node, err)
+		return out, wrapNodeError(primary.Name, err)
 	}
 	out.Timeline = s.Timeline
 	if !s.Archived {
-		return out, fmt.Errorf("the history file of timeline %d is not archived: see pgha logs postgres on %s", s.Timeline, op.Node)
+		return out, fmt.Errorf("the history file of timeline %d is not archived: see pgha logs postgres on %s", s.Timeline, primary.Name)
 	}
 	run.IfAborted("the database accepts writes, but the replicas do not follow yet: pgha status")
 	for _, other := range n.World().Members {
-		if other.Role != cluster.RoleData || other.Name == op.Node {
+		if other.Role != cluster.RoleData || other.Name == primary.Name {
 			continue
 		}
 		waitCtx, cancel := context.WithTimeoutCause(ctx, replicaFollowTimeout, fmt.Errorf("not within %s", replicaFollowTimeout))
-		err := switchover.WaitFollowing(waitCtx, n, run, n.World().Settings.Async, other.Name, op.Node)
+		err := ops.Yielding(ctx, run, func() error {
+			return switchover.WaitFollowing(waitCtx, n, run, n.World().Settings.Async, other.Name, primary.Name)
+		})
 		cancel()
 		if ctx.Err() != nil {
 			return out, err

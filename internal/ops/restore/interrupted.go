@@ -2,15 +2,12 @@ package restore
 
 import (
 	"context"
-	"time"
+	"errors"
 
 	"pgha/api"
-	"pgha/internal/base/poll"
+	"pgha/internal/node"
 	"pgha/internal/ops"
 )
-
-// resumeDelay is the time that an operator has to resume or cancel an interrupted restore before the daemon acts.
-const resumeDelay = time.Minute
 
 // decideInterrupted chooses the unattended step for the restore with the given ID. It returns "" while the cluster is not ready for one.
 func decideInterrupted(req request, id string) step {
@@ -25,57 +22,35 @@ func decideInterrupted(req request, id string) step {
 	return stepResume
 }
 
-// ResumeInterrupted completes an in-place restore that was in progress when this daemon started: its command has then failed, and
-// the cluster would stay down. It tries once, because a restore that fails by itself needs the operator.
-func (m *Manager) ResumeInterrupted(ctx context.Context) error {
-	if !poll.Holds(ctx, 200*time.Millisecond, 0, func() bool { return m.state.Cached() != nil }) {
+// unfinished returns the in-place restore that etcd has. Without its node, only the operator's undo can end it.
+func (m *Manager) unfinished(*node.None) *ops.Unfinished {
+	state, w := m.state.Cached(), m.n.World()
+	if state == nil || state.Current == nil || !node.HasMember(w.Members, state.Current.Node) {
 		return nil
 	}
-	op := m.state.Cached().Current
-	for done := op == nil; !done && m.awaitUnlocked(ctx); {
-		var err error
-		done, err = m.resumeUnattended(ctx, op.ID)
-		if done && err != nil && ctx.Err() == nil {
-			m.n.Event(api.EventRecovery, m.n.Config.Name, api.ActorPgha, "%s could not be resumed: %v", *op, err)
-		}
+	work := &ops.Unfinished{Delay: ops.OperatorDelay}
+	if !w.View.Paused {
+		work.Run = func(ctx context.Context, run *ops.Run) (any, error) { return m.resume(ctx, run, state.Current.ID) }
 	}
-	<-ctx.Done()
-	return nil
+	return work
 }
 
-// awaitUnlocked waits until no operation has run for resumeDelay. It returns false if ctx ends.
-func (m *Manager) awaitUnlocked(ctx context.Context) bool {
-	since := time.Now()
-	return poll.Holds(ctx, time.Second, 0, func() bool {
-		if ops.CheckUnlocked(ctx, m.n) != nil {
-			since = time.Now()
-		}
-		return time.Since(since) >= resumeDelay
-	})
-}
-
-// resumeUnattended takes the step of decideInterrupted. done is false if it has not tried one.
-func (m *Manager) resumeUnattended(ctx context.Context, id string) (done bool, err error) {
-	if decideInterrupted(request{restoreState: *m.state.Cached()}, id) == stepDone {
-		return true, nil // the lock would disturb other commands
+// resume takes the step of decideInterrupted.
+func (m *Manager) resume(ctx context.Context, run *ops.Run, id string) (none api.Restored, err error) {
+	run.NeedsNodes(m.n.DataNodes()...)
+	var req request
+	if _, err := m.observe(ctx, m.n, &req); err != nil {
+		return none, errors.Join(ops.ErrNotReady, err)
 	}
-	run := ops.NewRun(string(api.OpRestore), api.ActorPgha, m.n.Log, func(api.OperationLine) {})
-	err = ops.WithLock(ctx, m.n, run, func(ctx context.Context) error {
-		var req request
-		if _, err := m.observe(ctx, m.n, &req); err != nil {
-			return err
-		}
-		next := decideInterrupted(req, id)
-		done = next != ""
-		switch next {
-		case stepAbort:
-			return m.abort(ctx, m.n, run, false)
-		case stepResume:
-			m.n.Event(api.EventRecovery, "", api.ActorPgha, "%s was interrupted, and is resumed", *req.Current)
-			_, err := m.runPhases(ctx, m.n, run)
-			return err
-		}
-		return nil
-	})
-	return done, err
+	switch decideInterrupted(req, id) {
+	case stepDone:
+		return none, errors.New("the restore was ended by another command: see pgha events")
+	case stepAbort:
+		reason := "the restore was interrupted before its outage, and is rolled back: to start it again: " + req.Current.resumeCommand()
+		return none, errors.Join(errors.New(reason), m.abort(ctx, m.n, run, false))
+	case stepResume:
+		m.n.Event(api.EventRecovery, "", api.ActorPgha, "%s was interrupted, and is resumed", *req.Current)
+		return m.runPhases(ctx, m.n, run)
+	}
+	return none, ops.ErrNotReady
 }

@@ -129,7 +129,7 @@ func (m *Manager) holdReason() string {
 	if state == nil || state.Current == nil {
 		return "waiting for a restore to finish"
 	}
-	return fmt.Sprintf("%s is in progress: clients are blocked until the data is verified", state.Current)
+	return fmt.Sprintf("%s has not finished: clients are blocked until the data is verified", state.Current)
 }
 
 // halt stops this node's PostgreSQL, and keeps it stopped.

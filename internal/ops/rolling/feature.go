@@ -15,10 +15,10 @@ func Feature(n *node.Node, local *programs.Manager, runner *ops.Runner, primaryT
 	repair := repairer{listBackups: backups}
 	return ops.Feature{
 		Operations: []ops.Spec{
-			ops.Implement(api.OpReinit, stopsPostgres, planReinit, reinit),
-			ops.Implement(api.OpRecoverData, stopsPostgres, repair.plan, repair.run),
+			ops.Resumable(ops.Long(ops.Implement(api.OpReinit, stopsPostgres, planReinit, reinit), reinitCommand), unfinishedCopy(n)),
+			ops.Long(ops.Implement(api.OpRecoverData, stopsPostgres, repair.plan, repair.run), repairCommand),
 			ops.Implement(api.OpMaintenance, stopsPostgres, planMaintenance, runMaintenance),
-			ops.Implement(api.OpUpgradePostgres, stopsPostgres, planUpgradePostgres, upgradePostgres),
+			ops.Long(ops.Implement(api.OpUpgradePostgres, stopsPostgres, planUpgradePostgres, upgradePostgres), minorUpgradeCommand),
 		},
 		Endpoints: []node.Endpoint{node.Operator.Allow("GET /v1/packages", node.Replies(n, listPackages))},
 		Tasks: func() {

@@ -148,13 +148,18 @@ func copyPrimary(ctx context.Context, n *node.Node, op *ops.Run, checked string,
 	n.Event(api.EventRecovery, req.Node, op.Actor(), "its data is replaced by a copy of %s's (%s)%s",
 		from.Leader, config.FormatBytes(uint64(r.Bytes)), oldDataSuffix(r.Aside))
 	op.IfAborted("%s continues to copy from %s in the background: pgha status; %s", req.Node, from.Leader, describeOldData(r.Aside))
-	if err := watchCopy(ctx, n, op, from, m, before.PostmasterStart); err != nil {
-		return api.ReinitResult{}, err
-	}
-	if err := integrity.RecordCopy(ctx, n, req.Node, from.Leader); err != nil {
-		return api.ReinitResult{}, err
-	}
-	if err := switchover.WaitFollowing(ctx, n, op, from.Async, req.Node, from.Leader); err != nil {
+	op.NeedsNodes(req.Node)
+	op.SaveResumePoint(r)
+	err = ops.Yielding(ctx, op, func() error {
+		if err := watchCopy(ctx, n, op, from, m, before.PostmasterStart); err != nil {
+			return err
+		}
+		if err := integrity.RecordCopy(ctx, n, req.Node, from.Leader); err != nil {
+			return err
+		}
+		return switchover.WaitFollowing(ctx, n, op, from.Async, req.Node, from.Leader)
+	})
+	if err != nil {
 		return api.ReinitResult{}, err
 	}
 	if r.Aside != "" {
@@ -192,10 +197,33 @@ func (p *progressThrottle) allow(now time.Time, done, total int64) bool {
 	return true
 }
 
+// copyProgress reports how much of its data the primary has sent.
+type copyProgress struct {
+	run      *ops.Run
+	throttle progressThrottle
+}
+
+func newCopyProgress(run *ops.Run) *copyProgress {
+	return &copyProgress{run: run, throttle: progressThrottle{at: time.Now()}}
+}
+
+func (p *copyProgress) report(ctx context.Context, primary *pgx.Conn, m cluster.Member) {
+	r, err := queryCopyProgress(ctx, primary, m)
+	if err != nil {
+		return // no copy runs
+	}
+	p.throttle.done = min(p.throttle.done, r.done) // Patroni may have started the copy again
+	if p.throttle.allow(time.Now(), r.done, r.total) {
+		line := fmt.Sprintf("%s: copied %s of %s", m.Name, config.FormatBytes(uint64(r.done)), config.FormatBytes(uint64(r.total)))
+		part := float64(r.done) / float64(r.total)
+		p.run.Progress(part, ops.EstimateRemaining(part, r.elapsed), line)
+	}
+}
+
 // watchCopy reports progress until PostgreSQL has started from the copy.
-func watchCopy(ctx context.Context, n *node.Node, steps ops.Steps, from copySource, m cluster.Member, previousStart string) error {
+func watchCopy(ctx context.Context, n *node.Node, steps *ops.Run, from copySource, m cluster.Member, previousStart string) error {
 	steps.Report("%s: copying the data of %s", m.Name, from.Leader)
-	throttle, state := progressThrottle{at: time.Now()}, ""
+	progress, state := newCopyProgress(steps), ""
 	for {
 		st, err := n.PatroniStatus(ctx, m)
 		switch {
@@ -211,9 +239,7 @@ func watchCopy(ctx context.Context, n *node.Node, steps ops.Steps, from copySour
 		if _, err := postgres.DropLostSlots(ctx, from.conn, []string{patroni.SlotName(m.Name)}); err != nil {
 			n.Log.Debug("cannot look at the slot of a new copy", "node", m.Name, "err", err)
 		}
-		if done, total, err := queryCopyProgress(ctx, from.conn, m); err == nil && throttle.allow(time.Now(), done, total) {
-			steps.Report("%s: copied %s of %s", m.Name, config.FormatBytes(uint64(done)), config.FormatBytes(uint64(max(done, total))))
-		}
+		progress.report(ctx, from.conn, m)
 		l, err := n.Leadership(ctx)
 		if err == nil && l.Serving() != "" && l.Serving() != from.Leader {
 			return fmt.Errorf("%s has taken over from %s, from which %s was copying: Patroni restarts the copy automatically, "+
@@ -226,13 +252,16 @@ func watchCopy(ctx context.Context, n *node.Node, steps ops.Steps, from copySour
 	}
 }
 
-// queryCopyProgress returns the progress of a member's base backup in bytes.
-func queryCopyProgress(ctx context.Context, conn *pgx.Conn, m cluster.Member) (done, total int64, err error) {
+// copyReading is the progress of a base backup.
+type copyReading struct {
+	done, total int64 // bytes
+	elapsed     time.Duration
+}
+
+func queryCopyProgress(ctx context.Context, conn *pgx.Conn, m cluster.Member) (r copyReading, err error) {
 	err = conn.QueryRow(ctx, `
-SELECT coalesce(sum(b.backup_streamed), 0)::bigint, coalesce(sum(b.backup_total), 0)::bigint
-FROM pg_stat_progress_basebackup b JOIN pg_stat_activity a USING (pid) WHERE a.client_addr = $1::inet`, m.Addr.String()).Scan(&done, &total)
-	if err != nil {
-		return 0, 0, fmt.Errorf("ask for the progress of the copy: %w", err)
-	}
-	return done, total, nil
+SELECT b.backup_streamed, greatest(b.backup_total, b.backup_streamed), now() - a.backend_start
+FROM pg_stat_progress_basebackup b JOIN pg_stat_activity a USING (pid) WHERE a.client_addr = $1::inet
+ORDER BY a.backend_start DESC LIMIT 1`, m.Addr.String()).Scan(&r.done, &r.total, &r.elapsed)
+	return r, err
 }

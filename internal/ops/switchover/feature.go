@@ -17,7 +17,7 @@ func Feature(n *node.Node, runner *ops.Runner, isPrimary func() bool) ops.Featur
 	return ops.Feature{
 		Operations: []ops.Spec{
 			ops.Implement(api.OpSwitchover, ops.Lock|ops.DataNode|ops.ReplicaOutage, planSwitchover, switchover),
-			ops.Implement(api.OpFailover, ops.Lock|ops.DataNode, planPromotion, failover),
+			ops.Implement(api.OpFailover, ops.Lock|ops.Urgent|ops.DataNode, planPromotion, failover),
 			ops.Implement(api.OpPause, ops.Lock|ops.DataNode, planPause, pause),
 			ops.Implement(api.OpResume, ops.Lock|ops.DataNode, planPause, pause),
 		},

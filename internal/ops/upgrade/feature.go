@@ -11,9 +11,10 @@ import (
 
 // Feature declares upgrades and restarts of pgha itself.
 func (m *Manager) Feature() ops.Feature {
+	upgrade := ops.Implement(api.OpUpgrade, ops.Lock|ops.DataNode, m.describeUpgrade, m.upgrade)
 	return ops.Feature{
 		Operations: []ops.Spec{
-			ops.Implement(api.OpUpgrade, ops.Lock|ops.DataNode, m.describeUpgrade, m.upgrade),
+			ops.Resumable(ops.Long(upgrade, upgradeCommand), m.unfinished),
 			ops.Implement(api.OpRestartDaemon, ops.Lock, m.describeRestart, m.runRestart),
 		},
 		Endpoints: []node.Endpoint{

@@ -129,7 +129,7 @@ func notReadyReason(s api.Status) string {
 	return ""
 }
 
-// upgrade coordinates the rolling upgrade. It only starts this node's own upgrade, because the exec ends the operation.
+// upgrade coordinates the rolling upgrade. It only starts this node's own upgrade, and the next daemon does the rest.
 func (m *Manager) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req api.UpgradeRequest) (api.UpgradeResult, error) {
 	s, reports := m.Status(ctx), m.reports(ctx)
 	plan, err := planUpgrade(upgradeNodes(s, reports, req.Version), req)
@@ -172,6 +172,7 @@ func (m *Manager) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req api
 		}
 		result.Upgraded = append(result.Upgraded, entry.name)
 		if localTrial != nil {
+			m.continueAfterTrial(o, req)
 			result.Here = localTrial
 			return result, nil
 		}

@@ -130,6 +130,9 @@ func (m model) renderSummary() []string {
 	if text := s.SitesText(); text != "" {
 		out = append(out, wrapLabeled(m.palette.bold(), "Sites:", text, m.width)...)
 	}
+	for _, line := range s.OperationLines() {
+		out = append(out, wrapLabeled(m.palette.bold(), "Running:", line, m.width)...)
+	}
 	for _, line := range s.HostEventLines() {
 		out = append(out, wrapLabeled(m.palette.bold(), "Host:", line, m.width)...)
 	}

@@ -161,6 +161,9 @@ func buildSummary(s api.Status) []summaryItem {
 	if text := s.Updates.String(); text != "" {
 		out = append(out, summaryItem{"idle", "Updates", text})
 	}
+	for _, line := range s.OperationLines() {
+		out = append(out, summaryItem{"idle", "Running", line})
+	}
 	for _, line := range s.HostEventLines() {
 		out = append(out, summaryItem{"idle", "Host", line})
 	}

@@ -1,0 +1,211 @@
+package ops
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/schedule"
+	"pgha/internal/node"
+)
+
+// adopter handles the operations whose daemon died: it records them as interrupted, and resumes those that have left work. It runs
+// on every data node. Only its job uses its fields.
+type adopter struct {
+	*Runner
+	inherited     map[string]bool      // by kind; see [resumeFacts]
+	unlockedSince map[string]time.Time // by kind, while it has unfinished work
+	silentSince   map[string]time.Time // by the ID of a running operation
+	hasOpen       bool                 // the last pass saw an open operation, or failed
+}
+
+func newAdopter(r *Runner) *adopter {
+	return &adopter{Runner: r, unlockedSince: map[string]time.Time{}, silentSince: map[string]time.Time{}}
+}
+
+func (a *adopter) job() schedule.Job {
+	return schedule.Job{
+		Name: "resume interrupted operations", Every: 30 * time.Second,
+		While: func() bool { return !a.n.World().ViewReadAt.IsZero() },
+		Sooner: func() time.Duration {
+			if a.hasOpen || len(a.unfinishedKinds()) > 0 || a.anyRuns() {
+				return 2 * time.Second
+			}
+			return 0
+		},
+		Run: func(ctx context.Context) error {
+			if err := a.runPass(ctx); err != nil { // a backoff would prolong an outage after the quorum returns
+				a.hasOpen = true
+				a.n.Log.Debug("cannot check for interrupted operations", "err", err)
+			}
+			return nil
+		},
+	}
+}
+
+func (a *adopter) anyRuns() bool {
+	for _, report := range a.n.Peers.RecentReports() {
+		if len(report.Operations) > 0 {
+			return true
+		}
+	}
+	return len(a.Running()) > 0
+}
+
+// unfinishedKinds returns the operations whose feature has stored an unfinished phase.
+func (a *adopter) unfinishedKinds() map[string]bool {
+	kinds := map[string]bool{}
+	for kind, spec := range a.specs {
+		if spec.Unfinished != nil && spec.Unfinished(nil) != nil {
+			kinds[kind] = true
+		}
+	}
+	return kinds
+}
+
+func (a *adopter) runPass(ctx context.Context) error {
+	if a.inherited == nil {
+		a.inherited = a.unfinishedKinds()
+	}
+	holder, err := readLock(ctx, a.n) // needs a quorum, so the records are current too
+	if err != nil {
+		clear(a.unlockedSince)
+		return err
+	}
+	all, err := a.storedRecords(ctx)
+	if err != nil {
+		return err
+	}
+	a.hasOpen = slices.ContainsFunc(all, record.IsOpen)
+	maps.DeleteFunc(a.silentSince, func(id string, _ time.Time) bool { return indexOf(all, id) < 0 })
+	last := map[string]record{}
+	for _, rec := range slices.DeleteFunc(slices.Clone(all), record.isRefusal) {
+		_, isSuperseded := last[rec.Kind]
+		if !isSuperseded {
+			last[rec.Kind] = rec
+		}
+		err = errors.Join(err, a.review(ctx, rec, isSuperseded, holder))
+	}
+	for kind, spec := range a.specs {
+		if spec.Unfinished != nil {
+			a.resumeIfDue(ctx, spec, last[kind], holder != nil)
+		}
+	}
+	return errors.Join(err, a.deleteExpired(ctx, all))
+}
+
+// review corrects a record that says that the operation runs, or that pgha is going to resume it.
+func (a *adopter) review(ctx context.Context, rec record, isSuperseded bool, holder *LockInfo) error {
+	// A record from a snapshot of etcd says nothing about how its operation ended.
+	isOutdated := max(rec.Generation, 1) < a.n.Generations().Joined.Number && rec.Kind != string(api.OpSiteMove)
+	resumes := rec.IsOpen() && !isSuperseded && !isOutdated && a.unfinished(rec) != nil
+	switch {
+	case rec.State == api.OperationRunning:
+		reason := a.lossReason(ctx, rec, holder)
+		if reason == "" {
+			return nil
+		}
+		rec.State, rec.Error, rec.Ended = api.OperationInterrupted, reason, a.n.Now().UTC()
+		rec.Remaining = 0
+	case !rec.Resumes || resumes:
+		return nil
+	}
+	rec.Resumes, rec.Unseen = resumes, !isSuperseded
+	switch {
+	case isOutdated:
+		rec.State, rec.Error = api.OperationFailed, "its result is unknown, because the cluster was recovered from a state before its end"
+		rec.Left, rec.Continue, rec.Unseen = "", "", false
+	case rec.Kind == string(api.OpLeave) && !node.HasMember(a.n.World().Members, rec.Node): // the node could not store its result
+		rec.State, rec.Error = api.OperationDone, ""
+		rec.Left, rec.Unseen = "", false
+	}
+	if err := a.replaceRecord(ctx, rec); err != nil {
+		return err
+	}
+	a.announce(rec)
+	return nil
+}
+
+// lossReason explains why a running operation counts as lost, or returns "".
+func (a *adopter) lossReason(ctx context.Context, rec record, holder *LockInfo) string {
+	view, err := a.readOn(ctx, rec.Node, readRequest{ID: rec.ID})
+	if view.Record != nil && view.Record.Attempt >= rec.Attempt {
+		delete(a.silentSince, rec.ID)
+		return ""
+	}
+	since, wasMissed := a.silentSince[rec.ID]
+	if !wasMissed { // a node that resumes an operation stores the record a moment before it knows the operation
+		a.silentSince[rec.ID] = time.Now()
+		return ""
+	}
+	if !decideLost(err == nil, holder != nil && holder.ID == rec.ID, time.Since(since)) {
+		return ""
+	}
+	delete(a.silentSince, rec.ID)
+	return lossText(rec.Node, err)
+}
+
+func (a *adopter) resumeIfDue(ctx context.Context, spec Spec, last record, isLocked bool) {
+	if !last.Resumes {
+		last.ResumePoint = nil
+	}
+	work := spec.Unfinished(last.ResumePoint)
+	if work == nil {
+		delete(a.inherited, spec.Name)
+		delete(a.unlockedSince, spec.Name)
+		return
+	}
+	if isLocked || a.unlockedSince[spec.Name].IsZero() {
+		a.unlockedSince[spec.Name] = time.Now()
+	}
+	facts := resumeFacts{
+		work: *work, last: last.Operation, inherited: a.inherited[spec.Name], nodesAnswer: a.allAnswer(last.Nodes),
+		locked: isLocked, unlockedFor: time.Since(a.unlockedSince[spec.Name]),
+	}
+	if !decideResume(facts) {
+		return
+	}
+	delete(a.unlockedSince, spec.Name)
+	if a.resume(ctx, spec, last, *work) {
+		delete(a.inherited, spec.Name)
+	}
+}
+
+// allAnswer ignores nodes that were removed from the cluster.
+func (a *adopter) allAnswer(names []string) bool {
+	reports := a.n.Peers.RecentReports()
+	return !slices.ContainsFunc(names, func(name string) bool {
+		_, answers := reports[name]
+		return !answers && node.HasMember(a.n.OtherMembers(), name)
+	})
+}
+
+// resume starts the work as the next attempt at the last operation, and reports whether it was admitted.
+func (r *Runner) resume(ctx context.Context, spec Spec, last record, work Unfinished) bool {
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	run := r.newRun(spec.Name, api.ActorPgha, cancel)
+	if last.ID != "" && last.State != api.OperationDone { // an older version leaves no record
+		run.takeOver(last)
+	}
+	admitted := make(chan bool, 1)
+	spec.Needs = Lock
+	if work.Watches {
+		spec.Needs = 0
+	}
+	spec.Run = func(ctx context.Context, n *node.Node, run *Run, _ json.RawMessage) (any, error) {
+		admitted <- true
+		run.Report("%s takes over the interrupted operation", n.Config.Name)
+		return work.Run(ctx, run)
+	}
+	go func() {
+		defer close(admitted)
+		defer cancel(nil)
+		e := execution{runner: r, run: run, spec: spec, isResumption: true, isAttached: func() bool { return false }}
+		e.serve(ctx, false, func(api.OperationLine) {})
+	}()
+	return <-admitted
+}
