@@ -58,13 +58,13 @@ func (l *Local) OperateLines(ctx context.Context, kind string, req OperationRequ
 		abortCtx, cancel := context.WithTimeout(streamCtx, 5*time.Second)
 		defer cancel()
 		// The cancellation can overtake its request.
-		abort := func() error { return l.Call(abortCtx, http.MethodDelete, PathOperations+"/"+req.ID, nil, nil) }
+		abort := func() error { return l.Call(abortCtx, http.MethodDelete, "/v1/operations/"+req.ID, nil, nil) }
 		if poll.Retry(abortCtx, 100*time.Millisecond, 0, abort) != nil {
 			cancelStream(errors.New("the daemon has not confirmed the cancellation: see pgha operation"))
 		}
 	})
 	defer stop()
-	path := PathOperations + "/" + kind
+	path := "/v1/operations/" + kind
 	if req.Detach {
 		path += "?" + url.Values{"detach": {"1"}, "attach": {req.Attach}}.Encode()
 	}

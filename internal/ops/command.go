@@ -2,8 +2,10 @@ package ops
 
 import (
 	"encoding/json"
+	"fmt"
 	"regexp"
 
+	"pgha/api"
 	"pgha/internal/node"
 	"pgha/internal/pg/sqladmin"
 )
@@ -12,12 +14,22 @@ import (
 func Long[In any](spec Spec, command func(In) CommandLine) Spec {
 	spec.Command = func(req json.RawMessage) string {
 		var in In
-		if node.Decode(req, &in) != nil {
+		if json.Unmarshal(req, &in) != nil {
 			return "" // the operation reports the error
 		}
 		return string(command(in))
 	}
 	return spec
+}
+
+// DescribeLong names a running long operation, or returns "". A reboot or a switchover may end it even if it holds no lock.
+func DescribeLong(running []api.Operation) string {
+	for _, o := range running {
+		if o.Command != "" {
+			return fmt.Sprintf("another operation is under way: %s by %s", o.Kind, o.Actor)
+		}
+	}
+	return ""
 }
 
 // CommandLine is a command for a shell.

@@ -59,7 +59,7 @@ func (r *Runner) serveStop(_ context.Context, req stopRequest) (none node.None, 
 	run := r.localRun(req.ID)
 	switch {
 	case run == nil || run.snapshot().State != api.OperationRunning:
-		return none, errNotRunning()
+		return none, nil
 	case req.YieldTo != "":
 		return none, run.yield("a " + req.YieldTo + " by " + req.Actor)
 	}

@@ -29,7 +29,8 @@ func (r *Runner) Do(requester context.Context, spec Spec, req api.OperationReque
 	if req.Timeout <= 0 {
 		req.Timeout = operationTimeout
 	}
-	ctx, stop := context.WithTimeoutCause(context.WithoutCancel(requester), req.Timeout, fmt.Errorf("%w within %s", errTimeout, req.Timeout))
+	tooLate := fmt.Errorf("%w within %s", errTimeout, req.Timeout)
+	ctx, stop := context.WithTimeoutCause(context.WithoutCancel(requester), req.Timeout, tooLate)
 	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -56,7 +57,9 @@ func (r *Runner) Do(requester context.Context, spec Spec, req api.OperationReque
 		if work := r.unfinished(earlier); work != nil && earlier.IsOpen() && earlier.State != api.OperationRunning {
 			run.takeOver(earlier)
 			if work.Watches { // the command itself would start the work again
-				spec.Run = func(ctx context.Context, _ *node.Node, run *Run, _ json.RawMessage) (any, error) { return work.Run(ctx, run) }
+				spec.Run = func(ctx context.Context, _ *node.Node, run *Run, _ json.RawMessage) (any, error) {
+					return work.Run(ctx, run)
+				}
 			}
 		}
 		e := execution{runner: r, run: run, spec: spec, request: req.Request, isAttached: func() bool { return requester.Err() == nil }}

@@ -64,12 +64,13 @@ func (e *execution) lock(ctx context.Context) (unlock func(), err error) {
 	}
 	e.run.Report("another operation holds the cluster lock: asking it to give way")
 	poll.Holds(ctx, 500*time.Millisecond, urgentWait, func() bool {
+		isKept := false
 		if holder, readErr := readLock(ctx, r.n); readErr == nil && holder != nil && holder.ID != "" {
 			request := stopRequest{ID: holder.ID, Actor: e.run.actor, YieldTo: e.run.kind}
-			_ = r.stopOn(ctx, holder.Node, request) // the next attempt shows the effect
+			isKept = errors.Is(r.stopOn(ctx, holder.Node, request), cluster.ErrConflict)
 		}
 		unlock, err = acquireLock(ctx, r.n, e.run.cancel, e.run)
-		return !errors.Is(err, cluster.ErrConflict)
+		return isKept || !errors.Is(err, cluster.ErrConflict)
 	})
 	return unlock, err
 }

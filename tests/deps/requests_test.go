@@ -37,8 +37,10 @@ type guard struct {
 
 // guards has an entry for each addition that the released version rejects. The test prints the key.
 var guards = map[string]guard{
-	"task list-claims":   {"backup.presumeClaims", "CodeBadRequest"},
-	"task give-up-claim": {"backup.withoutRead", "presumed"},
+	"task list-claims":    {"backup.presumeClaims", "CodeBadRequest"},
+	"task give-up-claim":  {"backup.withoutRead", "presumed"},
+	"task read-operation": {"ops.readOn", "CodeBadRequest"},
+	"task stop-operation": {"ops.lock", "ID"},
 }
 
 func TestReleaseAcceptsRequests(t *testing.T) {

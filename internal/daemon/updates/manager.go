@@ -95,18 +95,8 @@ func (m *Manager) observe(ctx context.Context) observation {
 	if err := m.checkIdle(ctx); err != nil {
 		o.operation = err.Error()
 	}
-	o.operation = cmp.Or(o.operation, describeLongOperation(o.status))
+	o.operation = cmp.Or(o.operation, ops.DescribeLong(o.status.Operations))
 	return o
-}
-
-// describeLongOperation names an operation that a reboot or a switchover would end, although it holds no lock, or returns "".
-func describeLongOperation(s api.Status) string {
-	for _, o := range s.Operations {
-		if o.Command != "" {
-			return fmt.Sprintf("another operation is under way: %s by %s", o.Kind, o.Actor)
-		}
-	}
-	return ""
 }
 
 // checkIdle fails if an operation holds the cluster lock, or if a switchover is not possible now.

@@ -43,7 +43,8 @@ func (m *Manager) unfinished(point *restartPoint) *ops.Unfinished {
 	}
 	work.Run = func(ctx context.Context, run *ops.Run) (any, error) {
 		if api.Version != point.Version {
-			return nil, fmt.Errorf("%s runs %s again, as the trial of %s has failed: see pgha events", point.Node, api.Version, point.Version)
+			return nil, fmt.Errorf("%s runs %s again, as the trial of %s has failed: see pgha events",
+				point.Node, api.Version, point.Version)
 		}
 		return m.upgrade(ctx, m.Node, run, api.UpgradeRequest{File: m.image.Installed, SHA256: point.SHA256, Version: point.Version})
 	}
