@@ -155,7 +155,7 @@ func TestAssess(t *testing.T) {
 		{"a restore", func(o *observation) {
 			o.leader, o.restoring = "", &api.Restoring{What: "the restore to latest", Node: "n1", GoOn: "pgha restore"}
 		}, api.NoLeader, false, "the restore to latest is in progress on n1",
-			"wait; if the command was interrupted, resume it with pgha restore", false},
+			"wait, or watch it with pgha operation follow", false},
 		{"a restore whose host is gone", func(o *observation) {
 			o.leader, o.members[0].Reachable, o.restoring =
 				"", false, &api.Restoring{What: "the restore to latest", Node: "n1", GoOn: "pgha restore"}
