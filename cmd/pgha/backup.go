@@ -161,7 +161,7 @@ func enableArchiving(c *cli.Context) (bool, error) {
 		return false, nil
 	}
 	const question = "Enabling backups needs a rolling restart of PostgreSQL, with a switchover. Continue?"
-	if err := confirm(canSkipPrompt(c), question); err != nil {
+	if err := confirmAndOutlive(c.Context, canSkipPrompt(c), question); err != nil {
 		return false, err
 	}
 	p := newProgress()

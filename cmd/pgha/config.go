@@ -280,6 +280,9 @@ func changeConfig(c *cli.Context, req api.SettingsRequest) error {
 		fmt.Fprintln(c.App.Writer, dryRunNotice)
 		return nil
 	}
+	if c.Bool("restart") {
+		outliveTerminal() // this process requests the restart
+	}
 	progress := newProgress()
 	r, raw, err := perform(c, progress, api.OpConfig, req)
 	if err != nil {

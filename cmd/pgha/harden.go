@@ -201,7 +201,7 @@ func runHardenApply(c *cli.Context) error {
 		return err
 	}
 	if len(changes) > 0 {
-		if err := confirm(c.Bool("yes"), hardenQuestion(changes, report)); err != nil {
+		if err := confirmAndOutlive(c.Context, c.Bool("yes"), hardenQuestion(changes, report)); err != nil {
 			return err
 		}
 		if report, err = harden.Apply(c.Context, h, o); err != nil {
@@ -260,7 +260,7 @@ func runHardenRevert(c *cli.Context) error {
 		ids = applied
 	}
 	question := fmt.Sprintf("This restores what was there before these rules were applied:\n  %s\nContinue?", strings.Join(ids, "\n  "))
-	if err := confirm(c.Bool("yes"), question); err != nil {
+	if err := confirmAndOutlive(c.Context, c.Bool("yes"), question); err != nil {
 		return err
 	}
 	return harden.Revert(c.Context, h, o)

@@ -39,10 +39,22 @@ func runInitRestore(c *cli.Context, s *setup.Setup) error {
 			return fmt.Errorf("--store-time: %w", err)
 		}
 	}
+	s.Command = describeRestoreCommand(c)
 	return s.Restore(c.Context, setup.RestoreOptions{
 		NodeOptions: nodeOptions(c), Key: key, StoreMoved: c.IsSet("store"), NewStoreKey: c.IsSet("key-file") || c.Bool("identity"),
 		To: c.String("to"), Clone: c.IsSet("as"), CloneName: c.String("as"), StoreTime: storeTime,
 	})
+}
+
+// describeRestoreCommand names the command with the flags that select the data, and without the key.
+func describeRestoreCommand(c *cli.Context) string {
+	words := []string{"pgha init --restore-file"}
+	for _, flag := range []string{"as", "to", "store-time"} {
+		if c.IsSet(flag) {
+			words = append(words, fmt.Sprintf("--%s %q", flag, c.String(flag)))
+		}
+	}
+	return strings.Join(words, " ")
 }
 
 // readRecoveryKey reads the recovery key from its flag or file, and applies --store and --key-file to it.

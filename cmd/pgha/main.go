@@ -69,9 +69,12 @@ func run(args []string) int {
 	return exit.code
 }
 
-// errorText returns the message for err. On a host that is not a node, it reports that instead of the missing daemon.
+// errorText returns the message for err. On a host that is not a node yet, it reports that instead of the missing daemon.
 func errorText(err error, paths config.Paths) string {
 	if errors.Is(err, api.ErrNotRunning) {
+		if last := config.LastSetup(paths); last.Running {
+			return last.Command + " is running on this host: see pgha status"
+		}
 		if _, stateErr := config.LoadState(paths); errors.Is(stateErr, config.ErrNoNode) {
 			return stateErr.Error()
 		}

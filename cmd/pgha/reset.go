@@ -53,6 +53,7 @@ func runReset(c *cli.Context, reset resetMethod, req api.LeaveRequest) error {
 		if err != nil {
 			return err
 		}
+		s.Unlock(nil) // the reset has succeeded, even if its result cannot be printed
 		if c.Bool("json") {
 			return outputJSON(c, r)
 		}

@@ -51,7 +51,18 @@ type prompter struct {
 
 func (p prompter) Progress(format string, args ...any) { p.progress.printf(format, args...) }
 func (p prompter) Warn(err error)                      { fmt.Fprintln(os.Stderr, "pgha: "+err.Error()) }
-func (p prompter) Confirm(question string) error       { return confirm(canSkipPrompt(p.c), question) }
+
+// Locked protects a command with --yes from here on. While it only waits for another one, it ends with its terminal.
+func (p prompter) Locked() {
+	if canSkipPrompt(p.c) {
+		outliveTerminal()
+	}
+}
+
+func (p prompter) Confirm(question string) error {
+	return confirmAndOutlive(p.c.Context, canSkipPrompt(p.c), question)
+}
+
 func (p prompter) CheckConfirm() error {
 	return confirm(canSkipPrompt(p.c) || isTerminal(os.Stdin), "")
 }
@@ -70,7 +81,7 @@ func setupAction(run func(*cli.Context, *setup.Setup) error, printResult func(*c
 
 func (p prompter) runSetup(run func(*cli.Context, *setup.Setup) error) error {
 	s := setup.New(p)
-	defer s.Unlock()
+	s.Command = "pgha " + commandName(p.c)
 	s.DryRun = isDryRun(p.c)
 	s.PGDG = apt.PGDG{Mirror: p.c.String(pgdgMirrorFlag.Name), KeyFile: p.c.String(pgdgKeyFlag.Name)}
 	if err := s.PGDG.Validate(); err != nil {
@@ -81,6 +92,7 @@ func (p prompter) runSetup(run func(*cli.Context, *setup.Setup) error) error {
 		s.Foreground = func(ctx context.Context) error { return runNode(ctx, s.Paths, io.Discard) }
 	}
 	err := run(p.c, s)
+	s.Unlock(err)
 	if dry, ok := errors.AsType[setup.DryRunError](err); ok {
 		return printDryRun(p.c, dry.Plan)
 	}

@@ -105,6 +105,9 @@ func diagnoseDaemonDown(ctx context.Context, paths config.Paths, cause error) (r
 		reason = "pgha does not answer on this host, which has a failed disk: " + failed
 		return reason, []string{diskcheck.Remedy, "ask another node: the rest of the cluster may be up"}
 	}
+	if reason, todo = diagnoseSetup(paths); reason != "" {
+		return reason, todo
+	}
 	todo = []string{}
 	state, err := config.LoadState(paths)
 	switch {

@@ -70,6 +70,7 @@ func runUpgrade(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	outliveTerminal() // this process continues the upgrade after the local daemon has restarted
 	staged, cleanup, err := stageInput(file)
 	if err != nil {
 		return err

@@ -83,6 +83,7 @@ func upgradeMajor(c *cli.Context) error {
 	if err := confirmPlan(c, api.OpUpgradeMajor, req); err != nil {
 		return err
 	}
+	outliveTerminal() // this process continues the upgrade after the local daemon has restarted
 	p, combined := newProgress(), api.MajorResult{}
 	var retryDeadline time.Time // until then, a conflict may be our own stale lock
 	for {

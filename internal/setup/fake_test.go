@@ -49,9 +49,11 @@ func newFakeHost(t *testing.T) *fakeHost {
 	h.unit = systemd.UnitState{LoadState: "loaded", UnitFileState: "enabled", ActiveState: "active"}
 	paths := config.Paths{Etc: dir + "/etc", Lib: dir + "/lib", Run: dir + "/run", Log: dir + "/log"}
 	h.Setup = &Setup{Prompter: h, Paths: paths, sys: h.fakeSystem()}
-	t.Cleanup(h.Unlock)
+	t.Cleanup(func() { h.Unlock(nil) })
 	return h
 }
+
+func (h *fakeHost) Locked() {}
 
 func (h *fakeHost) fakeSystem() system {
 	return system{

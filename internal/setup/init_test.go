@@ -37,7 +37,7 @@ func TestInit(t *testing.T) {
 	if !state.Backups || len(state.SharedTokens) != 1 || joinPrefixes(state.Settings.ClientNets) != "10.1.0.0/16" {
 		t.Errorf("state: %+v", state)
 	}
-	if h.unlock != nil {
+	if h.lock != nil {
 		t.Error("the setup lock is still held after the unit has started")
 	}
 }
@@ -156,7 +156,7 @@ func TestLockExcludesOtherCommands(t *testing.T) {
 	must.Succeed(t, first.Lock(ctx))
 	must.Succeed(t, first.Lock(ctx))
 	second.expect(second.Lock(ctx), "wait for another pgha init or join", "")
-	first.Unlock()
+	first.Unlock(nil)
 	must.Succeed(t, second.Lock(ctx))
 }
 

@@ -39,7 +39,7 @@ const PostgresOffNotice = "The distribution's PostgreSQL service stays off: the 
 
 // Reset removes the node from this host in any state, and moves its data aside. A member leaves its cluster first.
 func (s *Setup) Reset(ctx context.Context, o ResetOptions) (r ResetResult, err error) {
-	state, err := s.loadNode("reset", o.Force)
+	state, err := s.lockNode(ctx, "reset", o.Force)
 	if err != nil {
 		return r, err
 	}
@@ -70,7 +70,7 @@ func (s *Setup) Reset(ctx context.Context, o ResetOptions) (r ResetResult, err e
 
 // Leave is like Reset, but requires a complete member that leaves its cluster successfully.
 func (s *Setup) Leave(ctx context.Context, o ResetOptions) (r ResetResult, err error) {
-	state, err := s.loadNode("leave", false)
+	state, err := s.lockNode(ctx, "leave", false)
 	if err != nil {
 		return r, err
 	}
@@ -90,9 +90,12 @@ func (s *Setup) Leave(ctx context.Context, o ResetOptions) (r ResetResult, err e
 	return s.resetHost(ctx, state, aside)
 }
 
-// loadNode reads the state of this host's node. With force, a damaged state is not an error.
-func (s *Setup) loadNode(command string, force bool) (config.State, error) {
+// lockNode takes the setup lock and reads the state of this host's node. With force, a damaged state is not an error.
+func (s *Setup) lockNode(ctx context.Context, command string, force bool) (config.State, error) {
 	if err := s.sys.checkRoot(); err != nil {
+		return config.State{}, err
+	}
+	if err := s.lockForReset(ctx); err != nil {
 		return config.State{}, err
 	}
 	state, err := config.LoadState(s.Paths)

@@ -47,6 +47,9 @@ func (s *Setup) Restore(ctx context.Context, o RestoreOptions) error {
 	if err := s.Lock(ctx); err != nil {
 		return err
 	}
+	if s.hasFollowedRestore(o) {
+		return s.ensureRunning(ctx, cluster.RoleData, s.reportFollowedRestore)
+	}
 	interrupted, err := install.CheckFresh(s.Paths, true)
 	if err != nil {
 		return err
@@ -79,6 +82,23 @@ func (s *Setup) Restore(ctx context.Context, o RestoreOptions) error {
 		return err
 	}
 	return s.startNode(ctx, s.waitWritable, s.reportNewCluster(nil))
+}
+
+// hasFollowedRestore reports whether the same command has completed this restore while this one waited. An earlier restore does not
+// count: a script that refreshes a staging copy would succeed with stale data.
+func (s *Setup) hasFollowedRestore(o RestoreOptions) bool {
+	state, err := config.LoadState(s.Paths)
+	isComplete := err == nil && state.Phase == config.PhaseReady && o.canResume(state)
+	return isComplete && len(s.followed.Steps) > 0 && s.followed.Command == s.Command
+}
+
+// reportFollowedRestore creates join tokens again, because the first command may have printed its own to a lost terminal.
+func (s *Setup) reportFollowedRestore(ctx context.Context, r Result) error {
+	status, err := s.waitWritable(ctx)
+	if err != nil {
+		return err
+	}
+	return s.reportNewCluster(nil)(ctx, s.newResult(status, r.Changed))
 }
 
 // canResume reports whether an interrupted command was a restore of the same cluster, or a clone with the same name.

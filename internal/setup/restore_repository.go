@@ -40,6 +40,9 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 		return fmt.Errorf("look up the user %s, which the package pgbackrest creates: %w", patroni.OSUser, err)
 	}
 	r.dir = filepath.Join(r.Paths.Run, "restore")
+	if r.DryRun { // it holds no lock, and must not replace or delete the files of a running restore
+		r.dir += "-dry-run"
+	}
 	for _, dir := range []string{r.Paths.Run, r.dir} {
 		if err := fsx.MakeDir(dir, 0o711, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 			return err

@@ -6,7 +6,6 @@ package setup
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"time"
 
@@ -21,6 +20,8 @@ type Prompter interface {
 	Progress(format string, args ...any)
 	// Warn reports an error that does not end the command.
 	Warn(err error)
+	// Locked reports that the command has taken the setup lock.
+	Locked()
 	// CheckConfirm returns an error if Confirm would fail for lack of a terminal.
 	CheckConfirm() error
 	// Confirm returns nil if the operator agrees. It does not ask in a dry run.
@@ -32,14 +33,16 @@ type Prompter interface {
 // Setup runs one setup command on this host.
 type Setup struct {
 	Prompter
-	Paths  config.Paths
-	DryRun bool     // return a DryRunError instead of changing the host
-	PGDG   apt.PGDG // the source of a PostgreSQL version that apt lacks
+	Command string // names the command in the setup log, without secrets
+	Paths   config.Paths
+	DryRun  bool     // return a DryRunError instead of changing the host
+	PGDG    apt.PGDG // the source of a PostgreSQL version that apt lacks
 	// Foreground runs the daemon in this process. If it is nil, the daemon runs as a systemd unit.
 	Foreground func(context.Context) error
 
-	sys    system
-	unlock func() // nil until Lock has taken the lock
+	sys      system
+	lock     *config.SetupLock // nil unless this command holds it
+	followed config.SetupRun   // the last command for which this one has waited
 }
 
 // New returns a Setup for this host.
@@ -75,31 +78,4 @@ type Result struct {
 	Repeated                    bool       `json:"-"` // init or join found that the host is the requested node already
 	JoinCommand, WitnessCommand string     `json:"-"` // to run on the next hosts of a new cluster
 	Expires                     time.Time  `json:"-"` // of the token or secret in JoinCommand
-}
-
-// Lock checks for root and systemd, and takes the host's setup lock, which is held until the unit starts. Automation may repeat a
-// command that has timed out but is still running. Lock is idempotent, and every method that creates a node calls it.
-func (s *Setup) Lock(ctx context.Context) (err error) {
-	if err := s.sys.checkRoot(); err != nil {
-		return err
-	}
-	switch {
-	case s.Foreground != nil: // the command runs as long as the node, so it would never release the lock
-		return nil
-	case !s.sys.hasSystemd():
-		return errors.New("this host was not booted with systemd: run in the foreground with --no-service, " +
-			"and start pgha run at each boot")
-	case s.DryRun || s.unlock != nil:
-		return nil
-	}
-	s.unlock, err = config.LockSetup(ctx, s.Paths, func() { s.Progress("waiting for another setup command on this host to finish") })
-	return err
-}
-
-// Unlock releases the setup lock, if it is held.
-func (s *Setup) Unlock() {
-	if s.unlock != nil {
-		s.unlock()
-		s.unlock = nil
-	}
 }

@@ -39,7 +39,7 @@ func (s *Setup) startNode(ctx context.Context, wait func(context.Context) (api.S
 	if err := s.sys.startUnit(ctx, s.Paths, bin); err != nil {
 		return err
 	}
-	s.Unlock() // the next command finds a complete node
+	s.Unlock(nil) // the next command finds a complete node
 	return ready(ctx)
 }
 
@@ -85,6 +85,7 @@ func (s *Setup) runForeground(ctx context.Context, ready func(context.Context) e
 		if running.Err() != nil {
 			return context.Cause(running) // the daemon has failed
 		}
+		s.Unlock(err)
 		s.Warn(err) // the node may become ready later, so it keeps running, as a unit would
 	}
 	return <-exited

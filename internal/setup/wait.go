@@ -26,6 +26,9 @@ func (s *Setup) waitStatus(ctx context.Context, limit time.Duration, done func(a
 		stop()
 		switch {
 		case err == nil:
+			if s.Foreground != nil {
+				s.Unlock(nil) // any earlier, the next command would start a second daemon
+			}
 			var ok bool
 			if ok, missing = done(status); ok {
 				return status, nil

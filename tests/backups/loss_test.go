@@ -70,7 +70,7 @@ func TestTotalLoss(t *testing.T) {
 	clustertest.Must(t, r.PowerOff("n1"))
 	clustertest.Must(t, r.PowerOff("n2"))
 	backdateRepository(t, repoDir)
-	// Kill the first attempt midway, as if its terminal had closed.
+	// Kill the first attempt midway.
 	clustertest.Must(t, r.Start(timeoutCtx(t, waitTimeout), "m1", "init", "--no-service", "--yes", "--memory", testbed.Memory,
 		"--name", "m1", "--address", r.Addr("m1"), "--restore-file", key))
 	clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "the copy to begin", func() error {
@@ -80,6 +80,7 @@ func TestTotalLoss(t *testing.T) {
 		return nil
 	}))
 	clustertest.Must(t, r.Kill("m1"))
+	r.MustFail(t, "m1", []string{"status"}, "was interrupted", "its process was killed", "repeat the command")
 	r.MustFail(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1")},
 		"pgha init --restore was interrupted")
 	start := time.Now()
@@ -112,8 +113,7 @@ func TestTotalLoss(t *testing.T) {
 	clustertest.Must(t, err)
 	clustertest.Must(t, conn.Close(t.Context()))
 
-	_, err = r.Join(timeoutCtx(t, waitTimeout), "m2", restored.Data.Token)
-	clustertest.Must(t, err)
+	r.joinWithLostTerminal(t, "m2", restored.Data.Token)
 	r.AwaitStatus(t, "m1", "a full backup by itself", func(s api.Status) bool {
 		return s.Backups != nil && s.Backups.LastFull != nil && s.Backups.LastFull.Started.After(start)
 	})
@@ -157,9 +157,7 @@ func TestClone(t *testing.T) {
 		target := r.RestoreTarget(t, "n1")
 		r.Query(t, "n1", "DROP TABLE copied; ALTER SUBSCRIPTION feed SET (slot_name = NONE); DROP SUBSCRIPTION feed")
 		r.MustRun(t, "n1", "backup", "point", "dropped") // waits until the WAL is archived
-		clone, err := r.Restore(timeoutCtx(t, waitTimeout), "copy", key, "--as", "staging", "--to", target)
-		t.Logf("%s", r.Stderr("copy"))
-		clustertest.Must(t, err)
+		clone := r.restoreWithLostTerminal(t, "copy", key, "--as", "staging", "--to", target)
 		s := r.AwaitHealthy(t)
 		if clone.Cluster != "staging" || clone.ClusterID == s.ClusterID {
 			t.Errorf("the copy is cluster %s (%s)", clone.Cluster, clone.ClusterID)

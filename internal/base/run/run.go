@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -24,11 +25,18 @@ const (
 	waitDelay = 5 * time.Second
 )
 
+var detached atomic.Bool
+
+// DetachChildren gives each later program a session of its own, so that only its context ends it, and no signal of the terminal.
+// Ignoring SIGHUP would not suffice: pgBackRest and PostgreSQL install their own handlers.
+func DetachChildren() { detached.Store(true) }
+
 // Command prepares a program that inherits the environment, except that its messages are not translated.
 func Command(ctx context.Context, path string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8")
 	cmd.WaitDelay = waitDelay
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: detached.Load()}
 	return cmd
 }
 
@@ -37,7 +45,7 @@ func Isolated(ctx context.Context, user *syscall.Credential, env []string, path 
 	cmd := Command(ctx, path, args...)
 	cmd.Env = append([]string{}, env...) // nil would inherit
 	cmd.Dir = "/"
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: user}
+	cmd.SysProcAttr.Credential = user
 	return cmd
 }
 

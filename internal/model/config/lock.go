@@ -2,7 +2,6 @@ package config
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,8 +9,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"pgha/internal/base/poll"
 )
 
 // maxLockRetries is the number of retries, 50 ms apart. If a daemon was killed while forking, its child briefly holds the lock.
@@ -42,31 +39,6 @@ func LockDaemon(p Paths) (unlock func(), err error) {
 		return nil, errors.Join(err, f.Close())
 	}
 	return func() { _ = f.Close() }, nil // closing releases the lock
-}
-
-// LockSetup serializes init and join on this host, because automation may retry a command that is still running. It waits until
-// ctx is done and calls onWait once if it has to wait. The lock is released when the process exits.
-func LockSetup(ctx context.Context, p Paths, onWait func()) (unlock func(), err error) {
-	f, err := os.OpenFile(p.Run+".setup", os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("open lock file: %w", err)
-	}
-	for notified := false; ; notified = true {
-		if err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); !errors.Is(err, unix.EWOULDBLOCK) {
-			break
-		}
-		if !notified {
-			onWait()
-		}
-		if !poll.Sleep(ctx, 200*time.Millisecond) {
-			err = context.Cause(ctx)
-			break
-		}
-	}
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("wait for another pgha init or join on this host: %w", err), f.Close())
-	}
-	return func() { _ = f.Close() }, nil
 }
 
 func writeAtStart(f *os.File, text string) error {

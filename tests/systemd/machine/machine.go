@@ -125,10 +125,11 @@ func (m *Machine) Addr() string { return m.addr.String() }
 // *exec.ExitError if the command failed. If ctx is done first, the command is killed and the error wraps the context's.
 // Background processes keep running.
 func (m *Machine) Run(ctx context.Context, args ...string) (string, error) {
-	return m.run(ctx, nil, args...)
+	return m.RunWithInput(ctx, nil, args...)
 }
 
-func (m *Machine) run(ctx context.Context, stdin io.Reader, args ...string) (string, error) {
+// RunWithInput is [Machine.Run] for a command that reads its standard input.
+func (m *Machine) RunWithInput(ctx context.Context, stdin io.Reader, args ...string) (string, error) {
 	b := m.current()
 	if b == nil {
 		return "", fmt.Errorf("run %q on %s: %w", args, m.name, errOff)
@@ -206,7 +207,7 @@ func (m *Machine) Copy(src, dstInside string) error {
 		return fmt.Errorf("copy to %s: %w", m.name, err)
 	}
 	mode := fmt.Sprintf("--mode=%o", info.Mode().Perm())
-	if out, err := m.run(m.t.Context(), f, "install", "-D", mode, "/dev/stdin", dstInside); err != nil {
+	if out, err := m.RunWithInput(m.t.Context(), f, "install", "-D", mode, "/dev/stdin", dstInside); err != nil {
 		return fmt.Errorf("copy %s: %w: %s", src, err, strings.TrimSpace(out))
 	}
 	return nil

@@ -1,0 +1,42 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+
+	program "pgha/internal/base/run"
+)
+
+// hangups receives SIGHUP after outliveTerminal.
+var hangups = make(chan os.Signal, 1)
+
+// outliveTerminal lets this process and its future children continue after their terminal or the reader of their output is gone.
+// A command that works outside of the daemon calls it once the operator has confirmed. SIGINT and SIGTERM still cancel.
+func outliveTerminal() {
+	signal.Notify(hangups, syscall.SIGHUP)
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // unlike signal.Ignore, this is not inherited
+	program.DetachChildren()
+}
+
+// confirmAndOutlive calls confirm and then outliveTerminal. A signal declines: the command may hold a lock, and behind sudo's own
+// terminal a hangup need not end the read.
+func confirmAndOutlive(ctx context.Context, yes bool, question string) (err error) {
+	if !yes {
+		answer := make(chan error, 1)
+		go func() { answer <- confirm(false, question) }()
+		select {
+		case err = <-answer:
+		case <-hangups:
+			err = fmt.Errorf("the terminal was lost before the confirmation (%w)", errDeclined)
+		case <-ctx.Done():
+			err = errDeclined
+		}
+	}
+	if err == nil {
+		outliveTerminal()
+	}
+	return err
+}
