@@ -85,7 +85,7 @@ func TestLegacyTopicNames(t *testing.T) {
 
 // TestCommandHelp checks that help omits boilerplate and that the most used commands have examples.
 func TestCommandHelp(t *testing.T) {
-	examples := strings.Split("init,join,up,status,top,switchover,drill,config set,user create,db create,db extension add,db url,import,backup on,restore,upgrade,upgrade postgres,member replace,notify add", ",")
+	examples := strings.Split("init,join,up,status,top,switchover,drill,config set,user create,db create,db extension add,db url,import,backup on,restore,operation,upgrade,upgrade postgres,member replace,notify add", ",")
 	noise := regexp.MustCompile(`\(default: (false|0s)\)|CATEGORY:`)
 	var walk func(path []string, commands []*cli.Command)
 	walk = func(path []string, commands []*cli.Command) {
