@@ -35,7 +35,7 @@ type OperationRequest struct {
 	// DryRun returns the [Plan] as the result and changes nothing.
 	DryRun bool `json:"dry_run,omitempty"`
 	// Detach lets the operation continue if the request is closed, and attaches to a running operation that does the same.
-	// Attach is the ID from [Plan.Running]: the request then only follows that operation, even if it has ended meanwhile.
+	// Attach is the ID from [Plan.Running]: the request then starts nothing new, even if that operation has ended meanwhile.
 	// Both are parameters of the URL, which an older daemon ignores.
 	Detach bool   `json:"-"`
 	Attach string `json:"-"`

@@ -34,6 +34,8 @@ type Operation struct {
 	State   OperationState `json:"state"`
 	Started time.Time      `json:"started"`
 	Ended   time.Time      `json:"ended,omitzero"`
+	// Automatic marks pgha's own work, such as a scheduled backup.
+	Automatic bool `json:"automatic,omitempty"`
 	// Nodes are those on which the operation works. It is resumed only while they answer.
 	Nodes []string `json:"nodes,omitempty"`
 	Step  string   `json:"step,omitempty"`
@@ -112,4 +114,9 @@ func (l *Local) FollowOperation(ctx context.Context, id string, step func(Operat
 // CancelOperation asks an operation on any node to stop. It does not wait for the end.
 func (l *Local) CancelOperation(ctx context.Context, id, actor string) error {
 	return l.Call(ctx, http.MethodPost, PathOperations+"/"+url.PathEscape(id)+"/cancel?actor="+url.QueryEscape(actor), nil, nil)
+}
+
+// MarkUnwatched tells the daemon that the output of a request reaches no reader any more, so that the operation's end is notified.
+func (l *Local) MarkUnwatched(ctx context.Context, requestID string) error {
+	return l.Call(ctx, http.MethodPost, PathOperations+"/"+url.PathEscape(requestID)+"/unwatched", nil, nil)
 }

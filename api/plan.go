@@ -12,7 +12,7 @@ type Plan struct {
 	Steps   []string `json:"steps"`             // full sentences; empty if there is nothing to do
 	Clients string   `json:"clients,omitempty"` // impact on clients; "" = none
 	Warning string   `json:"warning,omitempty"` // risk to consider
-	// Running is the ID of an operation that already does the same. The request would only follow it.
+	// Running is the ID of an operation that already does the same. The request would only follow or resume it.
 	Running string `json:"running,omitempty"`
 }
 

@@ -6,7 +6,11 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
+	"golang.org/x/sys/unix"
+
+	"pgha/internal/base/poll"
 	program "pgha/internal/base/run"
 )
 
@@ -39,4 +43,20 @@ func confirmAndOutlive(ctx context.Context, yes bool, question string) (err erro
 		outliveTerminal()
 	}
 	return err
+}
+
+// isTerminalLost also sees an SSH connection without a terminal, whose loss sends no signal and only closes the pipes.
+func isTerminalLost() bool {
+	stderr := []unix.PollFd{{Fd: int32(unix.Stderr)}}
+	_, err := unix.Poll(stderr, 0)
+	return len(hangups) > 0 || err == nil && stderr[0].Revents&(unix.POLLERR|unix.POLLHUP) != 0
+}
+
+// reportLostTerminal has the daemon notify the end of a request's operation if this process can no longer show it.
+func reportLostTerminal(ctx context.Context, requestID string) (stop func()) {
+	ctx, stop = context.WithCancel(ctx)
+	go poll.Holds(ctx, 500*time.Millisecond, 0, func() bool {
+		return isTerminalLost() && localClient().MarkUnwatched(ctx, requestID) == nil
+	})
+	return stop
 }

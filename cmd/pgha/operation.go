@@ -193,6 +193,7 @@ func runOperation[In, Out any](
 	}
 	planned, _ := plannedToFollow.LoadAndDelete(string(op))
 	o.Attach, _ = planned.(string)
+	defer reportLostTerminal(ctx, o.ID)()
 	if err := localClient().OperateLines(ctx, string(op), o, &raw, onStep); err != nil {
 		return result, nil, err
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -52,7 +51,7 @@ func printOperations(w io.Writer, all []api.Operation) error {
 	if err := t.Flush(); err != nil {
 		return err
 	}
-	newest := slices.IndexFunc(all, isRequested)
+	newest := slices.IndexFunc(all, func(o api.Operation) bool { return !o.Automatic })
 	for i, o := range slices.Backward(all) {
 		if o.IsOpen() || i == newest && o.State != api.OperationDone {
 			fmt.Fprintln(w)
@@ -77,9 +76,6 @@ func printOperation(w io.Writer, o api.Operation) {
 	}
 }
 
-// isRequested is false for pgha's own work, such as a scheduled backup.
-func isRequested(o api.Operation) bool { return !strings.HasPrefix(o.Actor, api.ActorPgha+"@") }
-
 // chooseOperation returns the operation with the ID. Without one, it returns the only open operation, or else the last. Those of
 // operators come first: the backup that follows a restore is not what its operator looks for.
 func chooseOperation(all []api.Operation, id string) (api.Operation, error) {
@@ -89,7 +85,7 @@ func chooseOperation(all []api.Operation, id string) (api.Operation, error) {
 		}
 		return api.Operation{}, fmt.Errorf("there is no operation %q: pgha operation lists them", api.Clip(id))
 	}
-	requested := slices.DeleteFunc(slices.Clone(all), func(o api.Operation) bool { return !isRequested(o) })
+	requested := slices.DeleteFunc(slices.Clone(all), func(o api.Operation) bool { return o.Automatic })
 	open := slices.DeleteFunc(slices.Clone(requested), func(o api.Operation) bool { return !o.IsOpen() })
 	switch {
 	case len(open) == 1:

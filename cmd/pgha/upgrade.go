@@ -70,7 +70,7 @@ func runUpgrade(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	outliveTerminal() // this process continues the upgrade after the local daemon has restarted
+	outliveTerminal() // a daemon before 0.6.0 does not continue the upgrade after its restart
 	staged, cleanup, err := stageInput(file)
 	if err != nil {
 		return err
@@ -78,6 +78,9 @@ func runUpgrade(c *cli.Context) error {
 	defer cleanup()
 	req := api.UpgradeRequest{File: staged, SHA256: sum, Version: info.Version, Node: c.String("node"), AllowOlder: c.Bool("allow-older")}
 	if err := upgradeAll(c, newProgress(), req); err != nil {
+		if c.Context.Err() != nil {
+			return errors.Join(err, cancelRestOfUpgrade(context.WithoutCancel(c.Context)))
+		}
 		return err
 	}
 	return printOutcome(c, "upgrade", api.UpgradeResult{Version: req.Version, Upgraded: toUpgrade})
@@ -132,6 +135,28 @@ func upgradeAll(c *cli.Context, p *progress, req api.UpgradeRequest) error {
 		}
 		retryDeadline = time.Now().Add(staleLockTimeout)
 	}
+}
+
+// cancelRestOfUpgrade serves a Ctrl-C that came while the local daemon restarted. That daemon would go on with the other nodes.
+func cancelRestOfUpgrade(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	err := poll.Retry(ctx, 200*time.Millisecond, 0, func() error {
+		if r, err := localClient().Report(ctx); err != nil || !r.Etcd.HasLeader {
+			return cmp.Or(err, errors.New("etcd has no leader"))
+		}
+		all, _ := localClient().Operations(ctx) // an older daemon has no records, and resumes nothing
+		for _, o := range all {
+			if o.Kind == string(api.OpUpgrade) && o.IsOpen() {
+				return localClient().CancelOperation(ctx, o.ID, operatorName())
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("the upgrade may continue on the other nodes (%w): see pgha operation", err)
+	}
+	return nil
 }
 
 // checkUpgradeTrial reports whether the version on trial on this host is installed, or returns why the trial failed. want.ID may be empty.

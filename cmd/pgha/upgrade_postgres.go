@@ -83,7 +83,7 @@ func upgradeMajor(c *cli.Context) error {
 	if err := confirmPlan(c, api.OpUpgradeMajor, req); err != nil {
 		return err
 	}
-	outliveTerminal() // this process continues the upgrade after the local daemon has restarted
+	outliveTerminal() // a daemon before 0.6.0 does not continue the upgrade after its restart
 	p, combined := newProgress(), api.MajorResult{}
 	var retryDeadline time.Time // until then, a conflict may be our own stale lock
 	for {

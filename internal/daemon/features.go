@@ -169,6 +169,7 @@ func (d *Daemon) coreFeature() ops.Feature {
 			node.Operator.Allow("GET /v1/operations", d.listOperationsHandler),
 			node.Operator.Allow("GET /v1/operations/{id}", d.followHandler),
 			node.Operator.Allow("POST /v1/operations/{id}/cancel", d.cancelHandler),
+			node.Operator.Allow("POST /v1/operations/{id}/unwatched", d.unwatchedHandler),
 		},
 		Loops:    ops.Loops{"reconcile": d.reconcileLoop},
 		DataJobs: []schedule.Job{d.cpuPriorityJob()},

@@ -11,6 +11,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/config"
+	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/tests/must"
 	"pgha/tests/wait"
@@ -214,6 +215,33 @@ func TestLifetimeOfAnOperation(t *testing.T) {
 		<-end
 		<-r.send(t.Context(), api.OperationRequest{Detach: true, Attach: plan.Running})
 	})
+	run("pgha resumes it while the prompt of a repeated command waits", api.OperationDone, func(t *testing.T, r *operationRig) {
+		r.send(t.Context(), detached)
+		r.crashDaemon()
+		var plan api.Plan
+		must.Succeed(t, json.Unmarshal((<-r.send(t.Context(), api.OperationRequest{Detach: true, DryRun: true})).Result, &plan))
+		r.awaitEnd()
+		close(r.release)
+		<-r.send(t.Context(), api.OperationRequest{Detach: true, Attach: plan.Running})
+	})
+	run("a repeated command is refused before the resumption", api.OperationDone, func(t *testing.T, r *operationRig) {
+		r.send(t.Context(), detached)
+		r.crashDaemon()
+		refusing, req := r.spec, api.OperationRequest{Detach: true, Request: json.RawMessage(r.request)}
+		refusing.Run = func(context.Context, *node.Node, *ops.Run, json.RawMessage) (any, error) {
+			return nil, errors.New("paused")
+		}
+		r.runner.Serve(t.Context(), refusing, req, func(api.OperationLine) {})
+	})
+	run("its command outlives the terminal", api.OperationDone, func(t *testing.T, r *operationRig) {
+		end := r.send(t.Context(), detached)
+		must.Succeed(t, r.runner.MarkUnwatched(detached.ID))
+		close(r.release)
+		<-end
+		if !isNotified(t, r, r.operation().ID) {
+			t.Error("the end was not notified")
+		}
+	})
 	run("a later plan mentions an unseen end", api.OperationDone, func(t *testing.T, r *operationRig) {
 		terminal, hangUp := context.WithCancel(t.Context())
 		end := r.send(terminal, detached)
@@ -226,7 +254,7 @@ func TestLifetimeOfAnOperation(t *testing.T) {
 	})
 	run("its client stops reading", api.OperationDone, func(t *testing.T, r *operationRig) {
 		close(r.release)
-		go r.runner.Do(t.Context(), r.spec, detached, func(api.OperationLine) { <-t.Context().Done() })
+		go r.runner.Serve(t.Context(), r.spec, detached, func(api.OperationLine) { <-t.Context().Done() })
 		wait.Until(t, "the start", func() bool { return r.starts.Load() > 0 })
 	})
 }

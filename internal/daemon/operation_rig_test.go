@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"math"
 	"sync/atomic"
 	"testing"
 
@@ -80,6 +81,7 @@ func (r *operationRig) startDaemon() {
 	r.n = node.New(config.Paths{Lib: r.t.TempDir()}, config.File{Name: "n1", Role: cluster.RoleData}, r.state, discardLog(), node.Host{})
 	r.n.EncryptionKey = &cluster.SealingKey{}
 	r.n.SetEtcd(r.etcd, nil)
+	r.n.SetWorld(node.World{Revision: math.MaxInt64}) // no reconcile pass runs
 	r.runner = ops.NewRunner(r.n, func(context.Context, *ops.Run) error { return nil }, r.spec)
 	feature := r.runner.Feature()
 	r.adopt = feature.DataJobs[0].Run
@@ -102,7 +104,7 @@ func (r *operationRig) crashDaemon() {
 func (r *operationRig) send(ctx context.Context, req api.OperationRequest) <-chan api.OperationLine {
 	req.Actor, req.Request = "ann", json.RawMessage(r.request)
 	lines, end, runner := make(chan api.OperationLine, 100), make(chan api.OperationLine, 1), r.runner
-	go func() { end <- runner.Do(ctx, r.spec, req, func(line api.OperationLine) { lines <- line }) }()
+	go func() { end <- runner.Serve(ctx, r.spec, req, func(line api.OperationLine) { lines <- line }) }()
 	<-lines
 	return end
 }

@@ -21,7 +21,7 @@ func (d *Daemon) operationHandler(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	req.Detach, req.Attach = r.URL.Query().Get("detach") == "1", r.URL.Query().Get("attach")
-	d.runner.Do(r.Context(), spec, req, lineWriter(w))
+	d.runner.Serve(r.Context(), spec, req, lineWriter(w))
 }
 
 // lineWriter returns a function that sends one line of an operation to the client.
@@ -58,4 +58,8 @@ func (d *Daemon) cancelHandler(w http.ResponseWriter, r *http.Request) {
 // interruptHandler cancels an operation by the ID of its request.
 func (d *Daemon) interruptHandler(w http.ResponseWriter, r *http.Request) {
 	api.Reply(w, struct{}{}, d.runner.Interrupt(r.PathValue("id")))
+}
+
+func (d *Daemon) unwatchedHandler(w http.ResponseWriter, r *http.Request) {
+	api.Reply(w, struct{}{}, d.runner.MarkUnwatched(r.PathValue("id")))
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"time"
 
@@ -95,12 +96,24 @@ func (t Task[In, Out]) RunOn(ctx context.Context, n *Node, m cluster.Member, in 
 	err = n.Peers.callWithRetry(callCtx, m, t.method(), cmp.Or(t.Path, PathTask+t.Name), req, &out)
 	if cause := context.Cause(callCtx); err != nil && errors.Is(cause, ErrUnresponsive) {
 		err = cause
+	} else if errors.As(err, new(*url.Error)) && ctx.Err() == nil {
+		err = connectionError{err}
 	}
 	return out, n.explainByClock(err, m.Name)
 }
 
 // ErrUnresponsive is returned, wrapped with the node's name, when a node stops responding during a task.
 var ErrUnresponsive = errors.New("does not answer any more")
+
+// connectionError marks a task whose connection failed, as it does when the peer's daemon dies.
+type connectionError struct{ error }
+
+func (e connectionError) Unwrap() error { return e.error }
+
+// IsPeerLost reports whether a task failed because its node was lost, and not by that node's answer.
+func IsPeerLost(err error) bool {
+	return errors.Is(err, ErrUnresponsive) || errors.As(err, new(connectionError))
+}
 
 // waitUnresponsive returns when m has not responded for timeout, or when ctx is done.
 func (n *Node) waitUnresponsive(ctx context.Context, m cluster.Member, timeout time.Duration) error {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 )
@@ -81,7 +82,16 @@ func (a *adopter) runPass(ctx context.Context) error {
 		return err
 	}
 	a.hasOpen = slices.ContainsFunc(all, record.IsOpen)
-	maps.DeleteFunc(a.silentSince, func(id string, _ time.Time) bool { return indexOf(all, id) < 0 })
+	maps.DeleteFunc(a.silentSince, func(id string, _ time.Time) bool {
+		i := indexOf(all, id)
+		return i < 0 || all[i].State != api.OperationRunning
+	})
+	anyResumes := slices.ContainsFunc(all, func(rec record) bool { return rec.Resumes })
+	if anyResumes || len(a.silentSince) > 0 || holder == nil && len(a.unfinishedKinds()) > 0 {
+		if err := a.awaitCurrentPhases(ctx); err != nil {
+			return err
+		}
+	}
 	last := map[string]record{}
 	for _, rec := range slices.DeleteFunc(slices.Clone(all), record.isRefusal) {
 		_, isSuperseded := last[rec.Kind]
@@ -96,6 +106,23 @@ func (a *adopter) runPass(ctx context.Context) error {
 		}
 	}
 	return errors.Join(err, a.deleteExpired(ctx, all))
+}
+
+// awaitCurrentPhases waits for a reconcile pass. An operation that has just released the lock would otherwise seem to have left the
+// phase that this node read last.
+func (a *adopter) awaitCurrentPhases(ctx context.Context) error {
+	c, err := a.n.Etcd()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, QuorumTimeout)
+	defer cancel()
+	now, err := c.Get(ctx, LockKey(a.n))
+	if err != nil {
+		return err
+	}
+	a.n.Wake()
+	return poll.Until(ctx, 50*time.Millisecond, 0, func() (bool, error) { return a.n.World().Revision >= now.Header.Revision, nil })
 }
 
 // review corrects a record that says that the operation runs, or that pgha is going to resume it.

@@ -69,6 +69,27 @@ func TestDecideResume(t *testing.T) {
 	}
 }
 
+func TestDecideAttach(t *testing.T) {
+	repeated, planned := api.OperationRequest{Detach: true}, api.OperationRequest{Detach: true, Attach: "a"}
+	for name, c := range map[string]struct {
+		req       api.OperationRequest
+		earlier   api.OperationState
+		canResume bool
+		want      string
+	}{
+		"running":                      {repeated, api.OperationRunning, false, "a"},
+		"a client of the released API": {api.OperationRequest{}, api.OperationRunning, false, ""},
+		"done before the command":      {repeated, api.OperationDone, false, ""},
+		"done during the prompt":       {planned, api.OperationDone, false, "a"},
+		"canceled during the prompt":   {planned, api.OperationCanceled, false, "a"},
+		"still waits for a resumption": {planned, api.OperationInterrupted, true, ""},
+	} {
+		if got := decideAttach(c.req, api.Operation{ID: "a", State: c.earlier}, c.canResume); got != c.want {
+			t.Errorf("%s: it follows %q, want %q", name, got, c.want)
+		}
+	}
+}
+
 func TestDecideLost(t *testing.T) {
 	for name, c := range map[string]struct {
 		answers, holdsLock bool
@@ -89,11 +110,11 @@ func TestDecideLost(t *testing.T) {
 func TestScheduledWorkDisplacesNoResult(t *testing.T) {
 	var all []record
 	for range maxResults + 3 {
-		all = append(all, record{Operation: api.Operation{Actor: "pgha@n1", State: api.OperationDone}})
+		all = append(all, record{Operation: api.Operation{Automatic: true, State: api.OperationDone}})
 	}
 	all = append(all,
 		record{Operation: api.Operation{ID: "kept", Actor: "ann@n1", State: api.OperationFailed}},
-		record{Operation: api.Operation{ID: "kept", Actor: "pgha@n1", State: api.OperationRunning}})
+		record{Operation: api.Operation{ID: "kept", Automatic: true, State: api.OperationRunning}})
 	if expired := expiredRecords(all); len(expired) != 3 || indexOf(expired, "kept") >= 0 {
 		t.Errorf("expired: %+v", expired)
 	}

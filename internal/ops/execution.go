@@ -45,7 +45,7 @@ func (r *Runner) newRun(kind, user string, cancel context.CancelCauseFunc) *Run 
 func (r *Run) takeOver(earlier record) {
 	r.change(func(rec *record) {
 		rec.ID, rec.Attempt = earlier.ID, earlier.Attempt+1
-		rec.Actor, rec.Started = earlier.Actor, earlier.Started
+		rec.Actor, rec.Automatic, rec.Started = earlier.Actor, earlier.Automatic, earlier.Started
 		rec.Command, rec.Continue, rec.Nodes = earlier.Command, earlier.Continue, earlier.Nodes
 		rec.Left, rec.ResumePoint = earlier.Left, earlier.ResumePoint
 	})
@@ -151,7 +151,7 @@ func (e *execution) admitAndRun(ctx context.Context) (result any, err error) {
 		}
 	}
 	if mayStopWrites(e.spec.Needs, r.n.World()) { // --yes skips the plan
-		run.Report("note: %s", strictWarning)
+		run.send(api.OperationLine{Step: "note: " + strictWarning})
 	}
 	return e.spec.Run(ctx, r.n, run, e.request)
 }
@@ -185,7 +185,11 @@ func (e *execution) recordEnd(state api.OperationState, end api.OperationLine) {
 		return
 	}
 	r, run := e.runner, e.run
-	isUnfinished := r.unfinished(run.snapshot()) != nil
+	before := run.snapshot()
+	isUnfinished := r.unfinished(before) != nil
+	if state == api.OperationFailed && before.Attempt > 0 && before.Step == "" { // a repeated command was refused
+		state = api.OperationInterrupted
+	}
 	run.change(func(rec *record) {
 		rec.State, rec.Ended = state, r.n.Now().UTC()
 		rec.Remaining = 0
@@ -223,7 +227,7 @@ func (r *Runner) announce(rec record) {
 		}
 	}
 	switch {
-	case rec.Unseen && !rec.Resumes && !rec.isAutomatic():
+	case rec.Unseen && !rec.Resumes && !rec.Automatic:
 		r.n.UnseenOperationEvent(rec.Operation, text)
 	case !rec.isRefusal():
 		r.n.Event(api.EventOperation, "", rec.Actor, "%s", text)

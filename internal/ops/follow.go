@@ -24,8 +24,8 @@ type follower struct {
 	runner *Runner
 	id     string
 	out    func(api.OperationLine)
-	// isCommand marks a repeated command, which itself continues the operation after a planned restart of the local daemon.
-	isCommand bool
+	// command is set for a repeated command, which itself continues the operation after a planned restart of the local daemon.
+	command *request
 
 	attempt, next int // the position in the transcripts
 	lastNote      string
@@ -58,7 +58,7 @@ func (f *follower) followAttempt(ctx context.Context, stored record) *api.Operat
 	switch end := view.Steps.End; {
 	case end != nil && !view.Record.Resumes:
 		return end
-	case end != nil && end.Error == nil && f.isCommand && stored.Node == f.runner.n.Config.Name:
+	case end != nil && end.Error == nil && f.command != nil && stored.Node == f.runner.n.Config.Name:
 		return end
 	case !stored.IsOpen():
 		return new(stored.lastLine())
@@ -73,7 +73,8 @@ func (f *follower) followAttempt(ctx context.Context, stored record) *api.Operat
 // relay sends a node's steps until the attempt ends, or the node no longer has it.
 func (f *follower) relay(ctx context.Context, name string) (runView, error) {
 	for {
-		view, err := f.runner.readOn(ctx, name, readRequest{ID: f.id, Follow: true, From: f.next})
+		req := readRequest{ID: f.id, Follow: true, From: f.next, Watched: f.command == nil || f.command.isWatched()}
+		view, err := f.runner.readOn(ctx, name, req)
 		if err != nil || view.Record == nil || view.Record.Attempt != f.attempt {
 			return runView{}, err
 		}

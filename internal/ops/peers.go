@@ -19,9 +19,10 @@ var (
 
 type readRequest struct {
 	ID string `json:"id"`
-	// Follow asks for the steps from the line From on, and counts as an attached command.
-	Follow bool `json:"follow,omitempty"`
-	From   int  `json:"from,omitempty"`
+	// Follow asks for the steps from the line From on. Watched means that they reach a terminal.
+	Follow  bool `json:"follow,omitempty"`
+	Watched bool `json:"watched,omitempty"`
+	From    int  `json:"from,omitempty"`
 }
 
 // runView is an operation as its node sees it.
@@ -48,7 +49,7 @@ func (r *Runner) serveRead(_ context.Context, req readRequest) (view runView, _ 
 	}
 	run.mu.Lock()
 	defer run.mu.Unlock()
-	if req.Follow {
+	if req.Watched {
 		run.followed = time.Now()
 	}
 	view.Record, view.Yields = new(run.record), run.yielding > 0

@@ -42,8 +42,6 @@ func (r record) public() api.Operation {
 	return o
 }
 
-func (r record) isAutomatic() bool { return strings.HasPrefix(r.Actor, api.ActorPgha+"@") }
-
 // isRefusal reports whether the operation ended before it changed anything.
 func (r record) isRefusal() bool {
 	return r.Left == "" && r.Attempt == 0 && (r.State == api.OperationFailed || r.State == api.OperationCanceled)
@@ -85,7 +83,7 @@ func decideState(err, cause error) api.OperationState {
 		return api.OperationDone
 	case errors.Is(cause, ErrInterrupted), errors.Is(cause, errTimeout), errors.Is(cause, errRequestGone):
 		return api.OperationCanceled
-	case cause != nil, errors.Is(err, node.ErrUnresponsive), errors.Is(err, ErrNotReady):
+	case cause != nil, node.IsPeerLost(err), errors.Is(err, ErrNotReady):
 		return api.OperationInterrupted
 	}
 	return api.OperationFailed

@@ -142,7 +142,7 @@ func (r *Run) saveState() (rec record, changes int, isSaved bool) {
 // awaitSaved gives etcd a moment to store a result, so that a host that stops next does not leave the operation as interrupted.
 func (r *Runner) awaitSaved(run *Run) {
 	r.requestSave()
-	if _, err := r.n.Etcd(); err != nil || r.n.EncryptionKey == nil {
+	if _, err := r.n.Etcd(); err != nil || r.n.EncryptionKey == nil || r.stopping.Load() {
 		return
 	}
 	poll.Holds(context.Background(), 5*time.Millisecond, time.Second, func() bool {
@@ -158,8 +158,8 @@ func expiredRecords(all []record) (expired []record) {
 		if rec.IsOpen() {
 			continue
 		}
-		kept[rec.isAutomatic()]++
-		if kept[rec.isAutomatic()] > maxResults {
+		kept[rec.Automatic]++
+		if kept[rec.Automatic] > maxResults {
 			expired = append(expired, rec)
 		}
 	}

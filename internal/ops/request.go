@@ -4,8 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"pgha/api"
@@ -23,94 +23,162 @@ const (
 	repeatWarningTime = 7 * 24 * time.Hour
 )
 
-// Do serves a request, and sends the steps and the result to out. The end of requester cancels the operation, unless the request
-// detaches it.
-func (r *Runner) Do(requester context.Context, spec Spec, req api.OperationRequest, out func(api.OperationLine)) api.OperationLine {
-	if req.Timeout <= 0 {
-		req.Timeout = operationTimeout
-	}
-	tooLate := fmt.Errorf("%w within %s", errTimeout, req.Timeout)
-	ctx, stop := context.WithTimeoutCause(context.WithoutCancel(requester), req.Timeout, tooLate)
-	defer stop()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer r.register(req.ID, cancel)()
-	isDetached := req.Detach && !req.DryRun && spec.Needs&Query == 0
-	if !isDetached {
-		defer context.AfterFunc(requester, func() { cancel(errRequestGone) })()
-	}
+// request is one call of the runner. It plans, starts or resumes an operation, or attaches to one.
+type request struct {
+	api.OperationRequest
+	runner      *Runner
+	spec        Spec
+	out         func(api.OperationLine)
+	isAutomatic bool
 
-	run := r.newRun(spec.Name, req.Actor, cancel)
-	command := spec.commandLine(req.Request)
-	run.record.Command, run.record.Continue = command, command
-	earlier := r.findEarlier(ctx, command, req)
-	var end api.OperationLine
-	switch {
-	case req.DryRun:
-		p, err := r.plan(ctx, spec, req, earlier)
-		end = newLastLine(p, err, context.Cause(ctx))
-	case req.Attach != "":
-		end = r.attach(ctx, requester, req.Attach, run.Actor(), out)
-	case req.Detach && earlier.State == api.OperationRunning:
-		end = r.attach(ctx, requester, earlier.ID, run.Actor(), out)
-	default:
-		if work := r.unfinished(earlier); work != nil && earlier.IsOpen() && earlier.State != api.OperationRunning {
-			run.takeOver(earlier)
-			if work.Watches { // the command itself would start the work again
-				spec.Run = func(ctx context.Context, _ *node.Node, run *Run, _ json.RawMessage) (any, error) {
-					return work.Run(ctx, run)
-				}
-			}
-		}
-		e := execution{runner: r, run: run, spec: spec, request: req.Request, isAttached: func() bool { return requester.Err() == nil }}
-		return e.serve(ctx, isDetached, out)
+	requester context.Context // ends when the client is gone
+	cancel    context.CancelCauseFunc
+	unwatched atomic.Bool // the client waits, but has lost its terminal
+}
+
+// Do runs an operation for the daemon itself, and sends the steps and the result to out. The end of ctx cancels it.
+func (r *Runner) Do(ctx context.Context, spec Spec, req api.OperationRequest, out func(api.OperationLine)) api.OperationLine {
+	return (&request{OperationRequest: req, runner: r, spec: spec, out: out, requester: ctx, isAutomatic: true}).serve()
+}
+
+// Serve is like [Runner.Do] for a client, whose request may detach the operation from ctx.
+func (r *Runner) Serve(ctx context.Context, spec Spec, req api.OperationRequest, out func(api.OperationLine)) api.OperationLine {
+	return (&request{OperationRequest: req, runner: r, spec: spec, out: out, requester: ctx}).serve()
+}
+
+func (r *request) isWatched() bool { return r.requester.Err() == nil && !r.unwatched.Load() }
+
+func (r *request) isDetached() bool { return r.Detach && !r.DryRun && r.spec.Needs&Query == 0 }
+
+func (r *request) serve() (end api.OperationLine) {
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(r.requester))
+	defer cancel(nil)
+	r.cancel = cancel
+	defer r.runner.register(r)()
+	if !r.isDetached() {
+		defer context.AfterFunc(r.requester, func() { cancel(errRequestGone) })()
 	}
-	out(end)
+	earlier, work := r.findEarlier(ctx)
+	followed := decideAttach(r.OperationRequest, earlier.Operation, work != nil)
+	if r.Timeout <= 0 && followed == "" { // a default must not cancel an operation that was given more time
+		r.Timeout = operationTimeout
+	}
+	if r.Timeout > 0 {
+		var stop context.CancelFunc
+		ctx, stop = context.WithTimeoutCause(ctx, r.Timeout, fmt.Errorf("%w within %s", errTimeout, r.Timeout))
+		defer stop()
+	}
+	switch {
+	case r.DryRun && followed != "":
+		end = newLastLine(planToFollow(earlier), nil, nil)
+	case r.DryRun:
+		p, err := r.plan(ctx, earlier, work)
+		end = newLastLine(p, err, context.Cause(ctx))
+	case followed != "":
+		end = r.attach(ctx, followed)
+	default:
+		return r.start(ctx, earlier, work)
+	}
+	r.out(end)
 	return end
 }
 
-// findEarlier returns the last operation that the same command started, or a zero record.
-func (r *Runner) findEarlier(ctx context.Context, command string, req api.OperationRequest) record {
-	if command == "" || req.Actor == api.ActorPgha {
-		return record{}
+// decideAttach returns the ID of the operation that a request only follows, or "". earlier is the last operation of the same command.
+// A request whose plan has named an operation never starts another.
+func decideAttach(req api.OperationRequest, earlier api.Operation, canResume bool) string {
+	switch {
+	case !req.Detach:
+		return ""
+	case earlier.State == api.OperationRunning:
+		return earlier.ID
+	case canResume:
+		return ""
 	}
-	all := r.knownRecords(ctx)
-	i := slices.IndexFunc(all, func(rec record) bool { return rec.isRepeatedBy(command) && !rec.isRefusal() })
-	if i < 0 {
-		return record{}
-	}
-	return r.confirm(ctx, all[i])
+	return req.Attach
 }
 
-func (r *Runner) plan(ctx context.Context, spec Spec, req api.OperationRequest, earlier record) (api.Plan, error) {
-	if req.Detach && earlier.State == api.OperationRunning {
-		step := fmt.Sprintf("%s has requested the same at %s, so nothing new is started. Its step: %s.",
-			earlier.Actor, api.TargetTime(earlier.Started), earlier.StepText())
-		return api.Plan{Title: "Follow the running operation " + earlier.ID, Steps: []string{step}, Running: earlier.ID}, nil
+// findEarlier returns the last operation of the same command, or a zero record, and the work that its interruption has left.
+func (r *request) findEarlier(ctx context.Context) (record, *Unfinished) {
+	command := r.spec.commandLine(r.Request)
+	if command == "" || r.isAutomatic {
+		return record{}, nil
 	}
-	if spec.Plan == nil {
-		return api.Plan{}, cluster.Errorf(cluster.CodeBadRequest, "%s does not support a dry run", spec.Name)
+	for _, rec := range r.runner.knownRecords(ctx) {
+		// A scheduled backup that began earlier is not the one that the operator asks for.
+		if !rec.isRepeatedBy(command) || rec.isRefusal() || rec.Automatic && r.spec.Unfinished == nil {
+			continue
+		}
+		if rec = r.runner.confirm(ctx, rec); rec.IsOpen() && rec.State != api.OperationRunning {
+			return rec, r.runner.unfinished(rec)
+		}
+		return rec, nil
 	}
-	p, err := spec.Plan(ctx, r.n, req.Request)
-	if earlier.State == api.OperationDone && earlier.Unseen && age.Within(earlier.Ended, r.n.Now(), repeatWarningTime) {
-		const format = "the same command has already finished at %s, after it lost its terminal (operation %s), and would run again. %s"
-		p.Warning = strings.TrimSpace(fmt.Sprintf(format, api.TargetTime(earlier.Ended), earlier.ID, p.Warning))
+	return record{}, nil
+}
+
+func planToFollow(earlier record) api.Plan {
+	step := fmt.Sprintf("%s has requested the same at %s, so nothing new is started. Its step: %s.",
+		earlier.Actor, api.TargetTime(earlier.Started), earlier.StepText())
+	return api.Plan{Title: "Follow operation " + earlier.ID, Steps: []string{step}, Running: earlier.ID}
+}
+
+func (r *request) plan(ctx context.Context, earlier record, work *Unfinished) (api.Plan, error) {
+	switch {
+	case work != nil && work.Watches:
+		return planToFollow(earlier), nil
+	case r.spec.Plan == nil:
+		return api.Plan{}, cluster.Errorf(cluster.CodeBadRequest, "%s does not support a dry run", r.spec.Name)
+	}
+	p, err := r.spec.Plan(ctx, r.runner.n, r.Request)
+	if work != nil {
+		p.Running = earlier.ID
+	}
+	if warning := r.repeatWarning(earlier); warning != "" {
+		p.Warning = strings.TrimSuffix(warning+"; "+p.Warning, "; ")
 	}
 	return p, err
 }
 
+func (r *request) repeatWarning(earlier record) string {
+	if earlier.State != api.OperationDone || !earlier.Unseen || !age.Within(earlier.Ended, r.runner.n.Now(), repeatWarningTime) {
+		return ""
+	}
+	return fmt.Sprintf("the same command has already finished at %s, after it lost its terminal (operation %s), and this runs it again",
+		api.TargetTime(earlier.Ended), earlier.ID)
+}
+
+// start runs a new operation, or the next attempt at the earlier one if that has left work.
+func (r *request) start(ctx context.Context, earlier record, work *Unfinished) api.OperationLine {
+	run, spec := r.runner.newRun(r.spec.Name, r.Actor, r.cancel), r.spec
+	command := spec.commandLine(r.Request)
+	run.change(func(rec *record) { rec.Command, rec.Continue, rec.Automatic = command, command, r.isAutomatic })
+	if warning := r.repeatWarning(earlier); warning != "" { // --yes skips the plan
+		run.send(api.OperationLine{Step: "warning: " + warning})
+	}
+	if work != nil {
+		run.takeOver(earlier)
+	}
+	if work != nil && work.Watches { // the command itself would start the work again
+		spec.Run = func(ctx context.Context, _ *node.Node, run *Run, _ json.RawMessage) (any, error) {
+			return work.Run(ctx, run)
+		}
+	}
+	e := execution{runner: r.runner, run: run, spec: spec, request: r.Request, isAttached: r.isWatched}
+	return e.serve(ctx, r.isDetached(), r.out)
+}
+
 // attach follows the operation that a repeated command asks for. Ctrl-C and the timeout, which end ctx, cancel it as if the command
 // had started it.
-func (r *Runner) attach(ctx, requester context.Context, id, actor string, out func(api.OperationLine)) api.OperationLine {
-	out(api.OperationLine{Step: "the same command was already started as operation " + id + ": following it; Ctrl-C cancels it"})
-	followCtx, stopFollowing := context.WithCancelCause(requester)
+func (r *request) attach(ctx context.Context, id string) api.OperationLine {
+	r.out(api.OperationLine{Step: "the same command was already started as operation " + id + ": following it; Ctrl-C cancels it"})
+	followCtx, stopFollowing := context.WithCancelCause(r.requester)
 	defer stopFollowing(nil)
 	defer context.AfterFunc(ctx, func() {
-		if err := r.Cancel(followCtx, id, actor); err != nil {
+		if err := r.runner.Cancel(followCtx, id, r.Actor+"@"+r.runner.n.Config.Name); err != nil {
 			stopFollowing(fmt.Errorf("operation %s was not canceled: %w", id, err))
 		}
 	})()
-	return (&follower{runner: r, id: id, out: out, isCommand: true}).follow(followCtx)
+	return (&follower{runner: r.runner, id: id, out: r.out, command: r}).follow(followCtx)
 }
 
 func (s Spec) commandLine(req json.RawMessage) string {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -31,15 +32,15 @@ type Runner struct {
 	stopping     atomic.Bool
 
 	mu       sync.Mutex
-	requests map[string]context.CancelCauseFunc // by the ID that the client chose
-	runs     []*Run                             // oldest first
+	requests map[string]*request // by the ID that the client chose
+	runs     []*Run              // oldest first
 }
 
 // NewRunner returns a Runner for specs. save takes a snapshot of the cluster state.
 func NewRunner(n *node.Node, save func(context.Context, *Run) error, specs ...Spec) *Runner {
 	r := &Runner{
 		n: n, saveSnapshot: save, specs: map[string]Spec{}, saveRequests: make(chan struct{}, 1),
-		requests: map[string]context.CancelCauseFunc{},
+		requests: map[string]*request{},
 	}
 	r.Add(specs...)
 	return r
@@ -97,13 +98,22 @@ func (r *Runner) Running() (running []api.Operation) {
 
 // Interrupt cancels the operation of a request to this node.
 func (r *Runner) Interrupt(requestID string) error {
+	return r.withRequest(requestID, func(req *request) { req.cancel(ErrInterrupted) })
+}
+
+// MarkUnwatched records that the client of a request has lost its terminal.
+func (r *Runner) MarkUnwatched(requestID string) error {
+	return r.withRequest(requestID, func(req *request) { req.unwatched.Store(true) })
+}
+
+func (r *Runner) withRequest(id string, apply func(*request)) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	cancel, ok := r.requests[requestID]
+	req, ok := r.requests[id]
 	if !ok {
 		return errNotRunning()
 	}
-	cancel(ErrInterrupted)
+	apply(req)
 	return nil
 }
 
@@ -111,14 +121,14 @@ func errNotRunning() error {
 	return cluster.Errorf(cluster.CodeConflict, "the operation is no longer running")
 }
 
-func (r *Runner) register(requestID string, cancel context.CancelCauseFunc) (unregister func()) {
+func (r *Runner) register(req *request) (unregister func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.requests[requestID] = cancel
+	r.requests[req.ID] = req
 	return func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		delete(r.requests, requestID)
+		delete(r.requests, req.ID)
 	}
 }
 
@@ -151,12 +161,15 @@ func (r *Runner) localRun(id string) *Run {
 	return nil
 }
 
-// stop ends the operations of a daemon that stops.
+// stop ends the operations of a daemon that stops. It waits briefly for the long ones, whose programs would outlive the daemon.
 func (r *Runner) stop() {
 	r.stopping.Store(true)
-	time.AfterFunc(stopGrace, func() {
-		for _, run := range r.localRuns() {
+	for _, run := range r.localRuns() {
+		if run.snapshot().Command != "" {
 			run.cancel(errDaemonStops)
+		} else {
+			time.AfterFunc(stopGrace, func() { run.cancel(errDaemonStops) })
 		}
-	})
+	}
+	poll.Holds(context.Background(), 10*time.Millisecond, time.Second, func() bool { return DescribeLong(r.Running()) == "" })
 }

@@ -246,7 +246,7 @@ func (u *upgradeSuite) checkInvalidUpgrades(t *testing.T) {
 	}
 }
 
-// interruptUpgrade starts an upgrade and kills the command once the witness runs version. It retries because an earlier
+// interruptUpgrade starts an upgrade and cancels it once the witness runs version. It retries because an earlier
 // operation's lock may linger.
 func (u *upgradeSuite) interruptUpgrade(t *testing.T, host, version string, args ...string) {
 	t.Helper()
@@ -266,7 +266,7 @@ func (u *upgradeSuite) interruptUpgrade(t *testing.T, host, version string, args
 			case <-time.After(50 * time.Millisecond):
 			}
 			if u.fetchReport(t, "witness").Version == version {
-				return errors.Join(u.Host(host).Signal(cmd, syscall.SIGKILL), expectKilled(<-exited))
+				return errors.Join(u.Host(host).Signal(cmd, syscall.SIGTERM), expectKilled(<-exited))
 			}
 		}
 	})
@@ -284,7 +284,7 @@ func expectKilled(err error) error {
 	return fmt.Errorf("the command was to be killed: %w", err)
 }
 
-// testInterruptedUpgrade kills the command after the first node is upgraded. A rerun on the replica must upgrade the rest,
+// testInterruptedUpgrade cancels the command after the first node is upgraded. A rerun on the replica must upgrade the rest,
 // although it replaces its own host's daemon midway.
 func (u *upgradeSuite) testInterruptedUpgrade(t *testing.T, w *testbed.Writer) {
 	before, leader := u.collectPIDs(t), u.AwaitHealthy(t).Leader

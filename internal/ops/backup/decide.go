@@ -35,7 +35,7 @@ func decideNode(o observation, from string) (string, error) {
 	leader, _ := o.Member(o.Leader)
 	switch {
 	case o.restoring != nil && !o.restoring.Serves:
-		return "", cluster.Errorf(cluster.CodeConflict, "%s is in progress, and a full backup follows automatically: see pgha status",
+		return "", cluster.Errorf(cluster.CodeConflict, "%s has not finished, and a full backup follows automatically: see pgha status",
 			o.restoring.What)
 	case o.Leader == "":
 		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary, and a backup needs one: see pgha status")

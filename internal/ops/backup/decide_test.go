@@ -151,7 +151,7 @@ func TestDecideNode(t *testing.T) {
 			want: "n1"},
 		"the cluster is put back": {change: func(o *observation) {
 			o.Leader, o.restoring = "", &api.Restoring{What: "the restore to latest"}
-		}, wantErr: "the restore to latest is in progress"},
+		}, wantErr: "the restore to latest has not finished"},
 		"no primary":                     {change: func(o *observation) { o.Leader = "" }, wantErr: "no primary"},
 		"a primary that does not answer": {change: func(o *observation) { delete(o.nodes, "n1") }, wantErr: "n1 does not report"},
 		"backups are off":                {change: func(o *observation) { o.nodes["n1"] = State{} }, wantErr: "off"},

@@ -163,7 +163,7 @@ func decideChangeAllowed(r *api.Restoring) error {
 	if r == nil || r.Serves {
 		return nil
 	}
-	return cluster.Errorf(cluster.CodeConflict, "%s is in progress and needs the current backup settings: finish it with %s first, "+
+	return cluster.Errorf(cluster.CodeConflict, "%s has not finished and needs the current backup settings: finish it with %s first, "+
 		"then repeat",
 		r.What, r.GoOn)
 }

@@ -139,7 +139,7 @@ func TestSettingsInEtcd(t *testing.T) {
 	run, w := ops.NewRun("backup-off", "root@n1", n.Log, func(api.OperationLine) {}), n.World()
 	w.Restoring = &api.Restoring{What: "the restore to latest", GoOn: `pgha restore --to "latest" --discard`}
 	n.SetWorld(w)
-	const wantErr = `the restore to latest is in progress and needs the current backup settings: finish it with pgha restore --to "latest" --discard first`
+	const wantErr = `the restore to latest has not finished and needs the current backup settings: finish it with pgha restore --to "latest" --discard first`
 	_, err = b.planDisable(ctx, n, node.None{})
 	checkError(t, "the plan of backup off", err, wantErr)
 	_, err = b.disable(ctx, n, run, node.None{})
@@ -171,7 +171,7 @@ func TestKeyChangeWithoutPrimary(t *testing.T) {
 		at, refusal string
 	}{
 		{restoring: &api.Restoring{What: "a restore"}},
-		{restoring: &api.Restoring{What: "a restore"}, at: "03:00", refusal: "a restore is in progress"},
+		{restoring: &api.Restoring{What: "a restore"}, at: "03:00", refusal: "a restore has not finished"},
 		{}, {at: "03:00", refusal: "there is no primary"},
 	} {
 		w.Restoring = tc.restoring

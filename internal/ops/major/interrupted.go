@@ -42,12 +42,15 @@ func (u *Upgrader) undoInterrupted(ctx context.Context, run *ops.Run) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	if state.Phase == phasePrepareRollback {
+	switch {
+	case state.Phase == phasePrepareRollback:
 		run.IfAborted("PostgreSQL %d stays in use: repeat pgha upgrade postgres --back", state.To)
 		_, err = u.transition(ctx, phasePrepareRollback, func(state *upgradeState) { state.Phase = phaseCopy })
-	} else {
+	case state.canAbort():
 		run.IfAborted("PostgreSQL %d resumes with its data unchanged: repeat pgha upgrade postgres --to %d", state.From, state.To)
 		err = u.abort(ctx, "the command was interrupted")
+	default:
+		return nil, ops.ErrNotReady
 	}
 	return nil, errors.Join(errors.New("the operation was interrupted, and is rolled back"), err)
 }

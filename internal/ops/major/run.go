@@ -392,7 +392,7 @@ func (u *Upgrader) waitForCompletion(ctx context.Context, run *ops.Run, out *api
 
 func (u *Upgrader) watchPhases(ctx context.Context, run *ops.Run, out *api.MajorResult) error {
 	wake := switchover.NewPatroniWaker(u.n)
-	served := false
+	served, sawUpgrade := false, false
 	return poll.Report(ctx, run, outagePollInterval, "wait for the upgrade of PostgreSQL",
 		func(ctx context.Context) (string, bool, error) {
 			state, _, err := u.state.Fetch(ctx)
@@ -401,6 +401,11 @@ func (u *Upgrader) watchPhases(ctx context.Context, run *ops.Run, out *api.Major
 			}
 			if state.Phase == phaseAborted {
 				return "", false, fmt.Errorf("the upgrade was cancelled: %s", state.AbortReason)
+			}
+			if status := state.status(); status != nil && !status.Back {
+				sawUpgrade = true
+			} else if status != nil && sawUpgrade { // a resumed wait holds no lock
+				return "", false, errors.New("another command rolls the upgrade back")
 			}
 			if major := decideMajor(state, u.n.Config.Name); major != 0 && major != u.n.Config.PGMajor() {
 				out.Again = true

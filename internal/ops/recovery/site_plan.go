@@ -70,7 +70,7 @@ func decideMove(o moveObservation) string {
 	case o.from == o.self.SiteName():
 		return fmt.Sprintf("site %s is active already (pgha status): to move to another site, run the command on a data node there", o.from)
 	case w.Restoring != nil && (o.isPlanned() || !w.Restoring.Serves):
-		return w.Restoring.What + " is in progress: finish it first (pgha status)"
+		return w.Restoring.What + " has not finished: finish it first (pgha status)"
 	case w.Major != nil && (o.isPlanned() || !w.Major.Serves):
 		return "a major upgrade is in progress, or can still be rolled back: finish it first (pgha status)"
 	case local.Role == "" && o.isPlanned(): // after a boot, PostgreSQL waits for etcd, which only a forced move brings back

@@ -37,7 +37,7 @@ func TestDecideMove(t *testing.T) {
 		{"missing library", false, func(o *o) {
 			report(o, "r1", func(r *api.Report) { r.Lacks = []api.Lack{{Fails: "lacks postgis"}} })
 		}, "r1 lacks postgis"},
-		{"restore", false, func(o *o) { o.world.Restoring = &api.Restoring{Serves: true} }, "in progress"},
+		{"restore", false, func(o *o) { o.world.Restoring = &api.Restoring{Serves: true} }, "has not finished"},
 		{"major upgrade", false, func(o *o) { o.world.Major = &api.MajorUpgrade{Serves: true} }, "major upgrade"},
 		{"forced", true, func(*o) {}, ""},
 		{"forced without consent", true, func(o *o) { o.allowLoss = false }, "commits of any age"},

@@ -368,7 +368,7 @@ func listSideInstances(ctx context.Context, n *node.Node) (out []api.Beside, lis
 		}
 		if a.Value.Busy != "" {
 			listErr = errors.Join(listErr,
-				cluster.Errorf(cluster.CodeConflict, "%s is in progress on %s: wait, or cancel the command that started it",
+				cluster.Errorf(cluster.CodeConflict, "%s is in progress on %s: follow or cancel it with pgha operation",
 					a.Value.Busy, name))
 		}
 		if a.Value.Beside != nil {

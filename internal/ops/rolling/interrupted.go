@@ -51,7 +51,7 @@ func awaitCopied(ctx context.Context, n *node.Node, run *ops.Run, begun api.Rein
 			return "", false, fmt.Errorf("%s does not follow the primary: %s", name, failure)
 		}
 		if !m.Reachable {
-			return "until " + name + " answers", false, nil
+			return "", false, fmt.Errorf("%s %w", name, node.ErrUnresponsive)
 		}
 		progress.askPrimary(ctx, n, name)
 		return "until " + name + " has copied the primary", s.Leader == name || m.Postgres == api.Replica && !m.NotStreaming, nil
