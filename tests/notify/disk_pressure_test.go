@@ -13,8 +13,13 @@ import (
 	"pgha/tests/safety"
 )
 
-// TestDiskPressure fills the disks of a cluster with local backups step by step, and expects the least harmful response to each step.
-func TestDiskPressure(t *testing.T) {
+// noiseSQL writes 80 MB of WAL that does not compress.
+const noiseSQL = `SELECT count(pg_logical_emit_message(true, 'noise', noise)) FROM (SELECT string_agg(sha512(int4send(g)), '') AS noise
+	FROM generate_series(1, 65536) g) block, generate_series(1, 20)`
+
+// withSmallDisks creates a cluster with disks of 2 GB and a webhook.
+func withSmallDisks(t *testing.T) *notifyCluster {
+	t.Helper()
 	c := clustertest.NewEmpty(t, bin)
 	for _, name := range []string{"n1", "n2", "witness"} {
 		_, err := c.Lab.AddHost(t.Context(), name, lab.HostOptions{TmpfsBytes: 2 << 30})
@@ -25,6 +30,12 @@ func TestDiskPressure(t *testing.T) {
 	clustertest.Must(t, c.CreateApp(t.Context(), "n1"))
 	r := withReceiver(t, c)
 	r.MustRun(t, "n1", r.addArgs(t, "webhook", "webhook", "--no-test")...)
+	return r
+}
+
+// TestDiskPressure fills the disks of a cluster with local backups step by step, and expects the least harmful response to each step.
+func TestDiskPressure(t *testing.T) {
+	r := withSmallDisks(t)
 	r.MustRun(t, "n1", "backup", "on", "--yes", "--at", clustertest.DistantBackupTime())
 	r.Query(t, "n1", "CREATE TABLE steps (n int)")
 	r.MustRun(t, "n1", "backup", "now", "--full")
@@ -51,8 +62,7 @@ func TestDiskPressure(t *testing.T) {
 	r.awaitEvent(t, "n1 holds backups again")
 
 	t.Log("no disk has room")
-	r.Query(t, "n1", `SELECT count(pg_logical_emit_message(true, 'noise', noise)) FROM (SELECT string_agg(sha512(int4send(g)), '') AS noise
-		FROM generate_series(1, 65536) g) block, generate_series(1, 20)`) // 80 MB of WAL that does not compress
+	r.Query(t, "n1", noiseSQL)
 	r.MustRun(t, "n1", "backup", "now", "--full")
 	newest := r.AwaitHealthy(t).Backups.LastFull
 	r.fillDisk(t, "n2", 94)

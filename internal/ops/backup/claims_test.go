@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"path/filepath"
 	"context"
 	"os"
 	"strings"
@@ -154,5 +155,36 @@ func TestPresumedClaims(t *testing.T) {
 		if got := m.presumeClaims(t.Context(), tc.node, tc.err); len(got) != tc.want {
 			t.Errorf("%s: %v", tc.node, got)
 		}
+	}
+}
+
+// fillingEngine leaves a partial backup in dir, and has the disk guard give it up.
+type fillingEngine struct {
+	*fakeEngine
+	m   *Manager
+	dir string
+}
+
+func (e fillingEngine) Backup(ctx context.Context, _ int, _ bool, _ pgbackrest.Progress) error {
+	if err := os.MkdirAll(e.dir, 0o700); err != nil {
+		return err
+	}
+	e.m.reclaimSpace(ctx, func() deletionFacts {
+		return deletionFacts{repoDisk: pressure{Space: diskuse.Space{Total: 10 * gb}}, repoScratch: e.m.scratchOnRepoDisk()}
+	})
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestGivenUpBackupLeavesNoFiles(t *testing.T) {
+	n, m := newNode(t, cluster.RoleData, nil, -1)
+	n.Paths.Lib = t.TempDir()
+	dir := filepath.Join(localRepoDir(n), "backup", pgbackrest.Stanza, "20260103-020000F")
+	engine := fillingEngine{&fakeEngine{backups: parseBackups("F1 F2")}, m, dir}
+	m.host.Engine = func() (Engine, int) { return engine, externalRepo }
+	_, err := m.takeBackup(t.Context(), Request{Full: true})
+	checkError(t, "the backup", err, "was given up")
+	if _, err := os.Stat(dir); err == nil || len(engine.backups) != 2 || len(n.Claims()) > 0 {
+		t.Errorf("its directory: %v, backups %+v, claims %v", err, engine.backups, n.Claims())
 	}
 }

@@ -151,6 +151,16 @@ func TestRepositoryLifecycle(t *testing.T) {
 		t.Errorf("the WAL after the good backup is incomplete: %+v", gaps)
 	}
 
+	// A restore has left the first timeline before the newest backup, so only the oldest one leads to the present.
+	history := filepath.Join(socket, "00000002.history")
+	must.Succeed(t, os.WriteFile(history, fmt.Appendf(nil, "1\t0/%X\tat restore point\n", left[0].StopLSN), 0o644))
+	must.Succeed(t, b.runner(n.Paths.BackupConf()).Push(ctx, history))
+	w.Data, n.Config.Postgres.BinDir = nil, tools.BinDir
+	n.SetWorld(w)
+	if b.reclaimSpace(ctx, func() deletionFacts { return deletionFacts{shortfall: 1} }) {
+		t.Fatal("the only backup of the current timeline was deleted")
+	}
+
 	configure(false, "first")
 	if former := b.FormerRepositories(); len(former) != 1 || former[0].Push(ctx, "x") == nil {
 		t.Fatalf("former repositories while backups are off: %v", former)
