@@ -146,7 +146,7 @@ func (m *Manager) backUpToExternalRepo(ctx context.Context, n *node.Node, r *ops
 func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Member, kind backupKind) (out api.BackupResult, err error) {
 	name := m.Name
 	r.Report("%s: making the backup (%s)", name, kind)
-	r.IfAborted("the backup on %s is incomplete; earlier backups are intact, and the next one reuses the large files already copied", name)
+	r.IfAborted("the backup on %s is incomplete; earlier backups are intact", name)
 	start := time.Now()
 	backup, err := ops.WithProgress(r, name, func() (float64, string) {
 		p, _ := ProgressTask.RunOn(ctx, n, m, node.None{}) // BackupTask reports node failures
@@ -158,6 +158,7 @@ func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Membe
 	if err != nil {
 		return out, err
 	}
+	r.IfAborted("") // the backup of another node may have failed
 	if backup.Full && kind == kindIncremental {
 		kind = kindFull
 		r.Report("%s: took a full backup, because no earlier backup could serve as the base", name)
