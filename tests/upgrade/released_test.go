@@ -23,5 +23,6 @@ func TestReleased(t *testing.T) {
 	findings := u.addAcknowledgedFindings(t)
 	floating := u.openFloatingSession(t)
 	bypass := u.openBypassedSession(t)
-	u.upgradeSeamlessly(t, stored, remote, floating, bypass, notifications, extension, audit, backups, findings)
+	operations := u.mixOperations(latestRelease)
+	u.upgradeSeamlessly(t, stored, remote, floating, bypass, notifications, extension, audit, backups, findings, operations)
 }

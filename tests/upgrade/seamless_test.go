@@ -14,7 +14,8 @@ import (
 
 // feature is a part of the cluster's state that not every release can create. Each field is optional.
 type feature struct {
-	commands        []string // an upgrade must not change their output
+	commands        []string                                 // an upgrade must not change their output
+	whileMixed      func(t *testing.T, old, upgraded string) // only the replica is upgraded
 	afterUpgrade    func(t *testing.T)
 	afterSwitchover func(t *testing.T, primary string)
 }
@@ -30,7 +31,7 @@ func (u *upgradeSuite) upgradeSeamlessly(t *testing.T, stored credentials, featu
 		reconnectingWriter := u.startReconnectingWriter(t)
 		u.MustRun(t, "n1", "maintenance", "enter", "--reason", "new disks", "witness")
 		before := u.awaitSettledState(t, commands)
-		u.upgradeAllNodes(t)
+		u.upgradeAllNodes(t, features...)
 		u.awaitStatePreserved(t, before, commands)
 		u.RequireNoClientErrors(t, sessionWriter)
 		u.MustRun(t, "n1", "maintenance", "leave", "witness")
@@ -61,23 +62,37 @@ func (u *upgradeSuite) startReconnectingWriter(t *testing.T) *testbed.Writer {
 }
 
 // upgradeAllNodes upgrades the cluster to the binary under test.
-func (u *upgradeSuite) upgradeAllNodes(t *testing.T) {
+func (u *upgradeSuite) upgradeAllNodes(t *testing.T, features ...feature) {
 	t.Helper()
 	out, err := u.Host("n1").Run(timeoutContext(t, waitTimeout), bin, "version", "--json")
 	clustertest.Must(t, err)
 	var next struct{ Version string }
 	clustertest.Decode(t, out, &next)
 	want := map[string]string{}
-	for node, version := range nodeVersions(u.AwaitStatus(t, "n1", "an answer", func(api.Status) bool { return true })) {
+	status := u.AwaitStatus(t, "n1", "a primary", func(s api.Status) bool { return s.Leader != "" })
+	for node, version := range nodeVersions(status) {
 		if version == next.Version {
 			t.Fatalf("%s already runs %s, so nothing would be upgraded: build the binary under test with another VERSION", node, version)
 		}
 		want[node] = next.Version
 	}
+	for _, f := range features {
+		if f.whileMixed != nil {
+			replica := clustertest.OtherDataNode(status.Leader)
+			u.runUpgrade(t, "--node", replica)
+			f.whileMixed(t, status.Leader, replica)
+		}
+	}
+	u.runUpgrade(t)
+	u.waitForVersions(t, "n1", want)
+}
+
+func (u *upgradeSuite) runUpgrade(t *testing.T, flags ...string) {
+	t.Helper()
 	ctx := timeoutContext(t, 2*waitTimeout)
 	clustertest.Must(t, testbed.Until(ctx, "the upgrade", func() error {
 		// A bare commit hash or a development build has no order.
-		_, err := u.Host("n1").Run(ctx, bin, "upgrade", "--yes", "--allow-older")
+		_, err := u.Host("n1").Run(ctx, bin, append([]string{"upgrade", "--yes", "--allow-older"}, flags...)...)
 		switch {
 		case err == nil:
 			return nil
@@ -87,7 +102,6 @@ func (u *upgradeSuite) upgradeAllNodes(t *testing.T) {
 		}
 		return testbed.Permanent(err)
 	}))
-	u.waitForVersions(t, "n1", want)
 }
 
 // checkSwitchovers switches over and back. A client that connects for each transaction must see no error.
