@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"context"
 	_ "embed"
 	"fmt"
 	"slices"
@@ -49,11 +50,13 @@ func FixtureSettingsFor(major int) []string {
 // Fixture is a database with the features that real applications use; fixture.sql lists them.
 // It is separate from the database of testbed.Writer, so its timeouts do not affect the tests' clients.
 type Fixture struct {
-	bed      *testbed.Bed
-	bin      string
+	pgha     PghaFunc
 	state    string // the expected result of fixtureState
 	prepared string // the name of the open prepared transaction, if any
 }
+
+// PghaFunc runs pgha on a host with the given standard input, and returns its output.
+type PghaFunc func(ctx context.Context, host, input string, args ...string) (string, error)
 
 // CreateWithFixture is Create for a cluster that also has the fixture.
 func (c *Cluster) CreateWithFixture(t *testing.T, initArgs ...string) {
@@ -66,9 +69,19 @@ func (c *Cluster) CreateWithFixture(t *testing.T, initArgs ...string) {
 // LoadFixture creates the fixture in a cluster that has FixtureSettings and a data node n1.
 func LoadFixture(t *testing.T, bed *testbed.Bed, bin string) *Fixture {
 	t.Helper()
-	_, err := bed.Pgha(Within(t, Timeout), "n1", "psql", "-Xqc", "CREATE DATABASE "+pgx.Identifier{fixtureDatabase}.Sanitize())
+	return LoadFixtureWith(t, func(ctx context.Context, host, input string, args ...string) (string, error) {
+		cmd := bed.Host(host).Command(ctx, bin, args...)
+		cmd.Stdin = strings.NewReader(input)
+		return bed.Host(host).Output(cmd)
+	})
+}
+
+// LoadFixtureWith is [LoadFixture] for hosts of any kind.
+func LoadFixtureWith(t *testing.T, pgha PghaFunc) *Fixture {
+	t.Helper()
+	_, err := pgha(Within(t, Timeout), "n1", "", "psql", "-Xqc", "CREATE DATABASE "+pgx.Identifier{fixtureDatabase}.Sanitize())
 	Must(t, err)
-	f := &Fixture{bed: bed, bin: bin, prepared: "payment"}
+	f := &Fixture{pgha: pgha, prepared: "payment"}
 	f.Exec(t, traps.Objects+fixtureObjects)
 	f.AddOrders(t)
 	return f
@@ -128,12 +141,9 @@ func (f *Fixture) Check(t *testing.T, v safety.Violation, host string, flags ...
 func (f *Fixture) run(t *testing.T, host, sql string, flags []string) (string, error) {
 	args := slices.Concat([]string{"psql"}, flags,
 		[]string{"-d", fixtureSession, "-v", "VERBOSITY=verbose", "-v", "ON_ERROR_STOP=1", "-XAtq"})
-	cmd := f.bed.Host(host).Command(Within(t, Timeout), f.bin, args...)
-	var stderr strings.Builder
-	cmd.Stdin, cmd.Stderr = strings.NewReader(sql), &stderr
-	out, err := cmd.Output()
+	out, err := f.pgha(Within(t, Timeout), host, sql, args...)
 	if err != nil {
-		return "", fmt.Errorf("query the fixture on %s: %w: %s", host, err, stderr.String())
+		return "", fmt.Errorf("query the fixture on %s: %w", host, err)
 	}
-	return strings.TrimSpace(string(out)), nil
+	return strings.TrimSpace(out), nil
 }

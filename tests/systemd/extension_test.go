@@ -14,9 +14,7 @@ import (
 // TestExtensionPackages needs hosts with their own packages: one extension is added before the second data node joins, and one after.
 func TestExtensionPackages(t *testing.T) {
 	ctx := timeoutContext(t, 20*time.Minute)
-	usual := machine.ExtraPackages
-	t.Cleanup(func() { machine.ExtraPackages = usual })
-	machine.ExtraPackages = []string{"?name(^postgresql-[0-9]+-hypopg$)", "?name(^postgresql-[0-9]+-cron$)"}
+	offerExtensionPackages(t)
 	cs := &clusterSuite{}
 	for _, m := range cs.boot(t) {
 		clustertest.Must(t, m.Copy(bin, installPath))
@@ -42,4 +40,11 @@ func TestExtensionPackages(t *testing.T) {
 			t.Errorf("the extensions on %s: %s", m.Name(), got)
 		}
 	}
+}
+
+// offerExtensionPackages lets the hosts that boot during this test install hypopg and pg_cron.
+func offerExtensionPackages(t *testing.T) {
+	usual := machine.ExtraPackages
+	t.Cleanup(func() { machine.ExtraPackages = usual })
+	machine.ExtraPackages = []string{"?name(^postgresql-[0-9]+-hypopg$)", "?name(^postgresql-[0-9]+-cron$)"}
 }

@@ -5,19 +5,24 @@ package systemd_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"pgha/api"
 	"pgha/tests/clustertest"
+	"pgha/tests/safety"
 	"pgha/tests/systemd/machine"
 	"pgha/tests/testbed"
 )
 
 // TestLostSSHConnection kills the SSH client of an administrator who runs pgha through sudo, which has a terminal of its own.
 func TestLostSSHConnection(t *testing.T) {
+	offerExtensionPackages(t)
 	cs := &clusterSuite{}
 	cs.boot(t)
 	ctx := timeoutContext(t, 30*time.Minute)
@@ -31,6 +36,7 @@ func TestLostSSHConnection(t *testing.T) {
 	cs.loseSSHDuringJoin(ctx, t, joins[0])
 	runLogged(ctx, t, cs.witness, 0, nonInteractiveArgs(joins[1])...)
 	cs.ensureSettled(t)
+	cs.loseSSHDuringRestore(ctx, t, cs.loadFixture(ctx, t))
 }
 
 func (cs *clusterSuite) allowSSHFromWitness(ctx context.Context, t *testing.T) {
@@ -59,12 +65,7 @@ func (cs *clusterSuite) typeOverSSH(ctx context.Context, t *testing.T, m *machin
 	return func() {
 		kill()
 		client.Wait()
-		clustertest.Must(t, testbed.Until(ctx, "the end of the login", func() error {
-			if slices.ContainsFunc(listProcesses(ctx, t, m), func(p process) bool { return p.args == "-bash" }) {
-				return errors.New("its shell still runs")
-			}
-			return nil
-		}))
+		waitForCommand(ctx, t, m, "-bash", false)
 	}
 }
 
@@ -109,4 +110,73 @@ func (cs *clusterSuite) loseSSHDuringJoin(ctx context.Context, t *testing.T, joi
 	waitStatusText(t, cs.n2, "DEGRADED")
 	runLogged(ctx, t, cs.n2, 0, "cat", "/run/pgha.setup")
 	checkInstalled(ctx, t, cs.n2)
+}
+
+func (cs *clusterSuite) loadFixture(ctx context.Context, t *testing.T) *clustertest.Fixture {
+	t.Helper()
+	major, err := strconv.Atoi(mustRun(ctx, t, cs.n1, "ls", "/usr/lib/postgresql"))
+	clustertest.Must(t, err)
+	hosts := map[string]*machine.Machine{"n1": cs.n1, "n2": cs.n2}
+	for _, m := range hosts {
+		aptInstall(ctx, t, m, fmt.Sprintf("postgresql-%d-cron", major))
+	}
+	mustRun(ctx, t, cs.n1, append([]string{"pgha", "config", "set", "--yes", "--restart"}, clustertest.FixtureSettingsFor(major)...)...)
+	return clustertest.LoadFixtureWith(t, func(ctx context.Context, host, input string, args ...string) (string, error) {
+		out, err := hosts[host].RunWithInput(ctx, strings.NewReader(input), append([]string{"pgha"}, args...)...)
+		if err != nil {
+			return "", fmt.Errorf("%w: %s", err, out)
+		}
+		return out, nil
+	})
+}
+
+// loseSSHDuringRestore disconnects while a restore overwrites the primary's data, and follows it from the other node.
+func (cs *clusterSuite) loseSSHDuringRestore(ctx context.Context, t *testing.T, fixture *clustertest.Fixture) {
+	t.Helper()
+	primary, replica := cs.primaryAndReplica(t)
+	mustRun(ctx, t, primary, "pgha", "backup", "now")
+	fixture.AddOrders(t)
+	mustRun(ctx, t, primary, "pgha", "backup", "point", "intact")
+	fixture.Exec(t, "DELETE FROM orders WHERE customer > 50")
+
+	disconnect := cs.typeOverSSH(ctx, t, primary, "sudo pgha restore --to point:intact --discard --yes")
+	release := holdProcess(ctx, t, primary, "^/usr/bin/pgbackrest .* restore .*--delta")
+	disconnect()
+	waitForCommand(ctx, t, primary, "pgha restore", false)
+	waitStatus(t, replica, "the running restore", func(s api.Status) bool {
+		return slices.ContainsFunc(s.Operations, func(o api.Operation) bool {
+			return o.Kind == string(api.OpRestore) && o.State == api.OperationRunning && strings.HasPrefix(o.Actor, adminUser+"@")
+		})
+	})
+	waitStatusText(t, replica, "pgha operation follow")
+
+	var follower sync.WaitGroup
+	t.Cleanup(follower.Wait)
+	follower.Go(func() {
+		out, err := replica.Run(ctx, "pgha", "operation", "follow")
+		t.Logf("root@%s:~# pgha operation follow\n%s", replica.Name(), out)
+		if err != nil || !strings.Contains(out, "pgha restore") {
+			t.Errorf("the restore was not followed to its end: %v", err)
+		}
+	})
+	waitForCommand(ctx, t, replica, "pgha operation follow", true)
+	release()
+	follower.Wait()
+
+	for _, m := range []*machine.Machine{primary, replica} {
+		fixture.Check(t, safety.WrongRestoredData, m.Name(), "--node", m.Name())
+	}
+	waitStatus(t, replica, "a cluster that survives the loss of a node", func(s api.Status) bool { return s.Survives })
+	runLogged(ctx, t, replica, 0, "pgha", "operation")
+}
+
+// waitForCommand waits until a process whose command line starts with prefix runs, or until none does.
+func waitForCommand(ctx context.Context, t *testing.T, m *machine.Machine, prefix string, runs bool) {
+	t.Helper()
+	clustertest.Must(t, testbed.Until(timeoutContext(t, 5*time.Minute), "the process "+prefix, func() error {
+		if slices.ContainsFunc(listProcesses(ctx, t, m), func(p process) bool { return strings.HasPrefix(p.args, prefix) }) != runs {
+			return fmt.Errorf("running is not %t", runs)
+		}
+		return nil
+	}))
 }
