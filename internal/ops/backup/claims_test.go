@@ -1,9 +1,9 @@
 package backup
 
 import (
-	"path/filepath"
 	"context"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
