@@ -3,6 +3,7 @@ package ops
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -64,8 +65,8 @@ func (r *Runner) serveStop(_ context.Context, req stopRequest) (none node.None, 
 	case req.YieldTo != "":
 		return none, run.yield("a " + req.YieldTo + " by " + req.Actor)
 	}
-	run.Report("%s has canceled the operation", req.Actor)
-	run.cancel(ErrInterrupted)
+	run.send(api.OperationLine{Step: req.Actor + " has canceled the operation"})
+	run.cancel(fmt.Errorf("%w by %s", ErrInterrupted, req.Actor))
 	return none, nil
 }
 
