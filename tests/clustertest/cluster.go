@@ -61,6 +61,9 @@ func (c *Cluster) Create(t *testing.T, initArgs ...string) {
 	}
 }
 
+// Binary returns the path of pgha on the hosts.
+func (c *Cluster) Binary() string { return c.bin }
+
 // NextID returns the start of an unused range of row IDs.
 func (c *Cluster) NextID() int64 {
 	c.nextID += 1 << 32

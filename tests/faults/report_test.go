@@ -73,6 +73,9 @@ func (r report) render(list []fault, system, formerPage string) string {
 			}
 		}
 	}
+	if start := strings.Index(formerPage, "\n## "); start >= 0 { // the sections after the table are not generated
+		b.WriteString(formerPage[start:])
+	}
 	return b.String()
 }
 

@@ -29,8 +29,7 @@ func TestMajorUpgrade(t *testing.T) {
 		clustertest.Must(t, err)
 	})
 	checkMajorVersion(t, c, newVersion, "n1", "n2")
-	// pg_upgrade recreates indexes and foreign keys as the superuser, an exception that SECURITY.md lists. The other traps stay set.
-	fixture.Exec(t, "ALTER SEQUENCE traps.sprung_index RESTART; ALTER SEQUENCE traps.sprung_statistics RESTART")
+	resetUpgradeTraps(t, fixture)
 	fixture.Check(t, safety.LostCommits, "n1")
 	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
 		c.MustRun(t, "n1", "upgrade", "postgres", "--yes", "--finish")
@@ -90,4 +89,10 @@ func checkMajorVersion(t *testing.T, c *clustertest.Cluster, major string, hosts
 			t.Errorf("%s runs %s, want %s", host, got, major)
 		}
 	}
+}
+
+func resetUpgradeTraps(t *testing.T, fixture *clustertest.Fixture) {
+	t.Helper()
+	// pg_upgrade recreates indexes and foreign keys as the superuser, an exception that SECURITY.md lists. The other traps stay set.
+	fixture.Exec(t, "ALTER SEQUENCE traps.sprung_index RESTART; ALTER SEQUENCE traps.sprung_statistics RESTART")
 }

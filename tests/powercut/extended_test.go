@@ -3,11 +3,8 @@
 package powercut
 
 import (
-	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"pgha/api"
@@ -85,7 +82,7 @@ var undo = Operation{
 func newUpgrade(t *testing.T) Operation {
 	newer := filepath.Join(t.TempDir(), "pgha")
 	run := func(t *testing.T, tr *Trial) {
-		buildNewer(t, newer)
+		clustertest.BuildNewer(t, newer)
 		target := bin
 		if _, err := tr.Host(tr.Primary).Run(t.Context(), "cmp", installed, bin); err == nil {
 			target = newer
@@ -104,18 +101,4 @@ func newUpgrade(t *testing.T) Operation {
 	}
 	phases := []Phase{Writes("copy", "etc/bin/*pgha.new*"), Writes("trial", "lib/trial.json"), Writes("installation", "etc/bin/pgha")}
 	return Operation{Name: "upgrade", Phases: phases, Run: run}
-}
-
-// buildNewer builds a later patch release. Go skips the work if path is up to date.
-func buildNewer(t *testing.T, path string) {
-	t.Helper()
-	version, err := os.ReadFile("../../VERSION")
-	clustertest.Must(t, err)
-	numbers := strings.Split(strings.TrimPrefix(string(version), "v"), ".")
-	cmd := exec.CommandContext(clustertest.Within(t, Timeout), "go", "build", "-trimpath", "-tags", "urfave_cli_no_docs", "-buildvcs=false",
-		"-ldflags", "-s -w -X pgha/api.Version=v"+numbers[0]+"."+numbers[1]+".99", "-o", path, "pgha/cmd/pgha")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("build another version: %v: %s", err, out)
-	}
 }

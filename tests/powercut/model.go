@@ -82,6 +82,20 @@ func (m *Model) digest(table int) [sha256.Size]byte {
 // Check compares each node's own data with the model, the clients' acknowledged commits and the cluster's fixture.
 func (m *Model) Check(t *testing.T, nodes ...string) {
 	t.Helper()
+	for _, node := range nodes {
+		m.awaitReplay(t, node)
+		m.checkServer(t, safety.LostCommits, node, "--node", node)
+	}
+}
+
+// CheckCopy is Check for the copy of pgha restore --beside on a node.
+func (m *Model) CheckCopy(t *testing.T, node string) {
+	t.Helper()
+	m.checkServer(t, safety.WrongRestoredData, node, "--beside")
+}
+
+func (m *Model) checkServer(t *testing.T, v safety.Violation, node string, flags ...string) {
+	t.Helper()
 	c := m.cluster
 	var queries, want []string
 	for table := range modelTables {
@@ -90,16 +104,13 @@ func (m *Model) Check(t *testing.T, nodes ...string) {
 		want = append(want, fmt.Sprintf(`%d|%d|\x%x`, table, modelRows, m.digest(table)))
 	}
 	contents := readHeaps + strings.Join(queries, " UNION ALL ") + " ORDER BY 1"
-	for _, node := range nodes {
-		m.awaitReplay(t, node)
-		if got, want := c.Read(t, safety.LostCommits, node, contents, "--node", node), strings.Join(want, "\n"); got != want {
-			safety.LostCommits.Errorf(t, "the tables on %s differ from version %d of the model:\n%s\nwant:\n%s", node, m.Version, got, want)
-		}
-		c.Read(t, safety.LostCommits, node, checkIndexes, "--node", node)
-		m.checkCommits(t, node)
-		if c.Fixture != nil {
-			c.Fixture.Check(t, safety.LostCommits, node, "--node", node)
-		}
+	if got, want := c.Read(t, v, node, contents, flags...), strings.Join(want, "\n"); got != want {
+		v.Errorf(t, "the tables on %s differ from version %d of the model:\n%s\nwant:\n%s", node, m.Version, got, want)
+	}
+	c.Read(t, v, node, checkIndexes, flags...)
+	m.checkCommits(t, v, node, flags)
+	if c.Fixture != nil {
+		c.Fixture.Check(t, v, node, flags...)
 	}
 }
 
@@ -114,15 +125,15 @@ func (m *Model) awaitReplay(t *testing.T, node string) {
 	}))
 }
 
-func (m *Model) checkCommits(t *testing.T, node string) {
+func (m *Model) checkCommits(t *testing.T, v safety.Violation, node string, flags []string) {
 	t.Helper()
 	present := map[string]bool{}
-	for id := range strings.FieldsSeq(m.cluster.Read(t, safety.LostCommits, node, readHeaps+"SELECT id FROM t", "--node", node)) {
+	for id := range strings.FieldsSeq(m.cluster.Read(t, v, node, readHeaps+"SELECT id FROM t", flags...)) {
 		present[id] = true
 	}
 	for _, id := range testbed.Acked(m.cluster.Writes) {
 		if !present[strconv.FormatInt(id, 10)] {
-			safety.LostCommits.Fatalf(t, "%s lacks the acknowledged commit %d", node, id)
+			v.Fatalf(t, "%s lacks the acknowledged commit %d", node, id)
 		}
 	}
 }
