@@ -16,6 +16,10 @@ type Plan struct {
 	Running string `json:"running,omitempty"`
 }
 
+// RunningUnfinished is [Plan.Running] if the plan continues or undoes unfinished work under a new ID. The request is refused once that
+// work has ended, because it would then do something else.
+const RunningUnfinished = "unfinished"
+
 // Lines returns the lines below the title.
 func (p Plan) Lines() []string {
 	out := slices.Clone(p.Steps)

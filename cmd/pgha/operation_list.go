@@ -66,7 +66,7 @@ func printOperation(w io.Writer, o api.Operation) {
 	if o.State == api.OperationDone {
 		return
 	}
-	if o.State == api.OperationRunning {
+	if o.State == api.OperationRunning || o.State == api.OperationUnknown {
 		o.Left = ""
 	}
 	for _, line := range [][2]string{{"Step", o.StepText()}, {"Cause", o.Error}, {"Left", o.Left}, {"Next", o.NextStep()}} {

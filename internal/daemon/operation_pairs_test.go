@@ -61,7 +61,7 @@ var longOperations = []longOperation{
 	{"restore-beside", `{"to":"latest"}`, "pgha restore --to latest --beside", advised, beside, beside},
 	{"restore-table", `{"to":"latest","table":"a b"}`, "pgha restore --to latest --table 'a b'", advised, beside, beside},
 	{"restore-database", `{"to":"latest","database":"d"}`, "pgha restore --to latest --dropped-database d", advised, beside, beside},
-	{"recover-data", `{}`, "pgha recover data", advised, takesOver, refused},
+	{"recover-data", `{}`, "pgha recover data", resumed, takesOver, refused},
 	{"upgrade", `{"version":"v1.0.0"}`, "pgha upgrade --binary FILE # FILE is pgha v1.0.0", resumed, refused, refused},
 	{"upgrade-major", `{"to":18}`, "pgha upgrade postgres --to 18", resumed, takesOver, refused},
 	{"upgrade-postgres", `{}`, "pgha upgrade postgres", advised, refused, refused},
@@ -223,6 +223,20 @@ func TestLifetimeOfAnOperation(t *testing.T) {
 		r.awaitEnd()
 		close(r.release)
 		<-r.send(t.Context(), api.OperationRequest{Detach: true, Attach: plan.Running})
+	})
+	run("another operator completes it while a prompt waits", api.OperationCanceled, func(t *testing.T, r *operationRig) {
+		end := r.send(t.Context(), detached)
+		must.Succeed(t, r.runner.Interrupt(detached.ID))
+		<-end
+		close(r.release)
+		phase := &ops.Unfinished{}
+		r.spec.Unfinished = func(json.RawMessage) *ops.Unfinished { return phase }
+		var plan api.Plan
+		must.Succeed(t, json.Unmarshal((<-r.send(t.Context(), api.OperationRequest{Detach: true, DryRun: true})).Result, &plan))
+		phase = nil
+		if line := <-r.send(t.Context(), api.OperationRequest{Detach: true, Attach: plan.Running}); line.Error == nil {
+			t.Error("the outdated plan was accepted")
+		}
 	})
 	run("a repeated command is refused before the resumption", api.OperationDone, func(t *testing.T, r *operationRig) {
 		r.send(t.Context(), detached)

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"pgha/api"
@@ -110,9 +111,13 @@ type connectionError struct{ error }
 
 func (e connectionError) Unwrap() error { return e.error }
 
-// IsPeerLost reports whether a task failed because its node was lost, and not by that node's answer.
+// ErrDaemonStopping ends a task on a daemon that stops. Only its text reaches the caller.
+var ErrDaemonStopping = errors.New("the daemon on this node is stopping")
+
+// IsPeerLost reports whether a task failed because its node was lost or has stopped.
 func IsPeerLost(err error) bool {
-	return errors.Is(err, ErrUnresponsive) || errors.As(err, new(connectionError))
+	return errors.Is(err, ErrUnresponsive) || errors.As(err, new(connectionError)) ||
+		err != nil && strings.Contains(err.Error(), ErrDaemonStopping.Error())
 }
 
 // waitUnresponsive returns when m has not responded for timeout, or when ctx is done.

@@ -18,7 +18,7 @@ import (
 // on every data node. Only its job uses its fields.
 type adopter struct {
 	*Runner
-	inherited     map[string]bool      // by kind; see [resumeFacts]
+	inherited     map[string]string    // by kind: the key of the last attempt before this daemon started; see [resumeFacts]
 	unlockedSince map[string]time.Time // by kind, while it has unfinished work
 	silentSince   map[string]time.Time // by the ID of a running operation
 	hasOpen       bool                 // the last pass saw an open operation, or failed
@@ -58,20 +58,16 @@ func (a *adopter) anyRuns() bool {
 }
 
 // unfinishedKinds returns the operations whose feature has stored an unfinished phase.
-func (a *adopter) unfinishedKinds() map[string]bool {
-	kinds := map[string]bool{}
+func (a *adopter) unfinishedKinds() (kinds []string) {
 	for kind, spec := range a.specs {
 		if spec.Unfinished != nil && spec.Unfinished(nil) != nil {
-			kinds[kind] = true
+			kinds = append(kinds, kind)
 		}
 	}
 	return kinds
 }
 
 func (a *adopter) runPass(ctx context.Context) error {
-	if a.inherited == nil {
-		a.inherited = a.unfinishedKinds()
-	}
 	holder, err := readLock(ctx, a.n) // needs a quorum, so the records are current too
 	if err != nil {
 		clear(a.unlockedSince)
@@ -99,6 +95,12 @@ func (a *adopter) runPass(ctx context.Context) error {
 			last[rec.Kind] = rec
 		}
 		err = errors.Join(err, a.review(ctx, rec, isSuperseded, holder))
+	}
+	if a.inherited == nil {
+		a.inherited = map[string]string{}
+		for _, kind := range a.unfinishedKinds() {
+			a.inherited[kind] = a.recordKey(last[kind])
+		}
 	}
 	for kind, spec := range a.specs {
 		if spec.Unfinished != nil {
@@ -190,16 +192,14 @@ func (a *adopter) resumeIfDue(ctx context.Context, spec Spec, last record, isLoc
 		a.unlockedSince[spec.Name] = time.Now()
 	}
 	facts := resumeFacts{
-		work: *work, last: last.Operation, inherited: a.inherited[spec.Name], nodesAnswer: a.allAnswer(last.Nodes),
-		locked: isLocked, unlockedFor: time.Since(a.unlockedSince[spec.Name]),
+		work: *work, last: last.Operation, inherited: a.inherited[spec.Name] == a.recordKey(last),
+		nodesAnswer: a.allAnswer(last.Nodes), locked: isLocked, unlockedFor: time.Since(a.unlockedSince[spec.Name]),
 	}
 	if !decideResume(facts) {
 		return
 	}
 	delete(a.unlockedSince, spec.Name)
-	if a.resume(ctx, spec, last, *work) {
-		delete(a.inherited, spec.Name)
-	}
+	a.resume(ctx, spec, last, *work)
 }
 
 // allAnswer ignores nodes that were removed from the cluster.
@@ -211,20 +211,22 @@ func (a *adopter) allAnswer(names []string) bool {
 	})
 }
 
-// resume starts the work as the next attempt at the last operation, and reports whether it was admitted.
-func (r *Runner) resume(ctx context.Context, spec Spec, last record, work Unfinished) bool {
+// resume starts the work as the next attempt at the last operation, and returns when that attempt is stored or refused.
+func (r *Runner) resume(ctx context.Context, spec Spec, last record, work Unfinished) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	run := r.newRun(spec.Name, api.ActorPgha, cancel)
 	if last.ID != "" && last.State != api.OperationDone { // an older version leaves no record
 		run.takeOver(last)
+	} else {
+		run.change(func(rec *record) { rec.Attempt = 1 }) // its failure must not count as a refusal, or it would be tried again
 	}
-	admitted := make(chan bool, 1)
+	admitted := make(chan struct{}, 1)
 	spec.Needs = Lock
 	if work.Watches {
 		spec.Needs = 0
 	}
 	spec.Run = func(ctx context.Context, n *node.Node, run *Run, _ json.RawMessage) (any, error) {
-		admitted <- true
+		admitted <- struct{}{}
 		run.Report("%s takes over the interrupted operation", n.Config.Name)
 		return work.Run(ctx, run)
 	}
@@ -234,5 +236,5 @@ func (r *Runner) resume(ctx context.Context, spec Spec, last record, work Unfini
 		e := execution{runner: r, run: run, spec: spec, isResumption: true, isAttached: func() bool { return false }}
 		e.serve(ctx, false, func(api.OperationLine) {})
 	}()
-	return <-admitted
+	<-admitted
 }

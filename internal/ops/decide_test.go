@@ -30,6 +30,7 @@ func TestDecideState(t *testing.T) {
 		{failure, errLockLost, api.OperationInterrupted},
 		{failure, errYielded, api.OperationInterrupted},
 		{fmt.Errorf("n2 %w", node.ErrUnresponsive), nil, api.OperationInterrupted},
+		{errors.New("copy: " + node.ErrDaemonStopping.Error()), nil, api.OperationInterrupted},
 		{ErrNotReady, nil, api.OperationInterrupted},
 	} {
 		if got := decideState(c.err, c.cause); got != c.want {

@@ -228,6 +228,9 @@ func (r *Runner) announce(rec record) {
 	}
 	switch {
 	case rec.Unseen && !rec.Resumes && !rec.Automatic:
+		if rec.Command != "" && rec.Continue == "" {
+			text += "; its command was: " + rec.Command
+		}
 		r.n.UnseenOperationEvent(rec.Operation, text)
 	case !rec.isRefusal():
 		r.n.Event(api.EventOperation, "", rec.Actor, "%s", text)

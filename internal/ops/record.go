@@ -36,7 +36,7 @@ func clip(text string) string {
 
 func (r record) public() api.Operation {
 	o := r.Operation
-	if o.State == api.OperationRunning {
+	if o.State == api.OperationRunning || o.State == api.OperationUnknown {
 		o.Continue = ""
 	}
 	return o

@@ -74,6 +74,9 @@ func (r *request) serve() (end api.OperationLine) {
 	case r.DryRun:
 		p, err := r.plan(ctx, earlier, work)
 		end = newLastLine(p, err, context.Cause(ctx))
+	case followed == "" && r.Attach == api.RunningUnfinished && !r.hasStoredPhase():
+		const format = "nothing was changed, because the unfinished %s has ended since the plan was shown: see pgha operation"
+		end = newLastLine(nil, cluster.Errorf(cluster.CodeConflict, format, r.spec.Name), nil)
 	case followed != "":
 		end = r.attach(ctx, followed)
 	default:
@@ -91,7 +94,7 @@ func decideAttach(req api.OperationRequest, earlier api.Operation, canResume boo
 		return ""
 	case earlier.State == api.OperationRunning:
 		return earlier.ID
-	case canResume:
+	case canResume, req.Attach == api.RunningUnfinished:
 		return ""
 	}
 	return req.Attach
@@ -116,6 +119,10 @@ func (r *request) findEarlier(ctx context.Context) (record, *Unfinished) {
 	return record{}, nil
 }
 
+func (r *request) hasStoredPhase() bool {
+	return r.spec.Unfinished != nil && r.spec.Unfinished(nil) != nil
+}
+
 func planToFollow(earlier record) api.Plan {
 	step := fmt.Sprintf("%s has requested the same at %s, so nothing new is started. Its step: %s.",
 		earlier.Actor, api.TargetTime(earlier.Started), earlier.StepText())
@@ -129,9 +136,12 @@ func (r *request) plan(ctx context.Context, earlier record, work *Unfinished) (a
 	case r.spec.Plan == nil:
 		return api.Plan{}, cluster.Errorf(cluster.CodeBadRequest, "%s does not support a dry run", r.spec.Name)
 	}
+	isUnfinished := r.hasStoredPhase()
 	p, err := r.spec.Plan(ctx, r.runner.n, r.Request)
 	if work != nil {
 		p.Running = earlier.ID
+	} else if isUnfinished {
+		p.Running = api.RunningUnfinished
 	}
 	if warning := r.repeatWarning(earlier); warning != "" {
 		p.Warning = strings.TrimSuffix(warning+"; "+p.Warning, "; ")

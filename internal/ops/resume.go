@@ -50,7 +50,7 @@ func (r *Runner) unfinished(rec record) *Unfinished {
 type resumeFacts struct {
 	work Unfinished
 	last api.Operation // the last operation of its kind; zero if there is no record
-	// inherited means that the work was unfinished when this daemon started, and that the daemon has not tried it.
+	// inherited means that the work was unfinished when this daemon started, and that no node has tried it since.
 	inherited   bool
 	locked      bool
 	unlockedFor time.Duration

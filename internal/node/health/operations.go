@@ -45,7 +45,7 @@ func progressVerb(isStopped bool) string {
 // restoreAdvice is the next step of a restore whose node answers.
 func restoreAdvice(r api.Restoring) string {
 	if r.Stopped {
-		return "see the cause with pgha operation, and resume with " + r.GoOn
+		return "pgha operation shows the cause, and whether pgha resumes it; to resume it now: " + r.GoOn
 	}
 	return "wait, or watch it with pgha operation follow"
 }

@@ -339,7 +339,8 @@ func (p preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 		if !p.undo { // the target may change once the data is overwritten
 			op.To = p.to.String()
 		}
-		return api.Plan{Title: fmt.Sprintf("Resume %s, started at %s", op, formatTime(op.Since))}
+		return api.Plan{Title: fmt.Sprintf("Resume %s, started at %s", op, formatTime(op.Since)),
+			Steps: []string{"It continues with the step in which it stopped."}}
 	}
 	op := p.next
 	plan := api.Plan{Title: "Restore the whole cluster to " + op.To}

@@ -146,7 +146,7 @@ func (m *Manager) beginJob(ctx context.Context, job string) (context.Context, fu
 	m.currentJob, m.progress = job, Progress{}
 	m.jobs.Add(1)
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(m.daemonCtx, func() { cancel(errors.New("the daemon on this node is stopping")) })
+	stop := context.AfterFunc(m.daemonCtx, func() { cancel(node.ErrDaemonStopping) })
 	return ctx, func() {
 		stop()
 		cancel(nil)

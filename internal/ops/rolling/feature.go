@@ -13,10 +13,12 @@ import (
 // Feature declares the work on one node at a time. local is nil on a witness. primaryTimeline returns 0 unless this node is the primary.
 func Feature(n *node.Node, local *programs.Manager, runner *ops.Runner, primaryTimeline func() int, backups ListBackups) ops.Feature {
 	repair := repairer{listBackups: backups}
+	reinitSpec := ops.Implement(api.OpReinit, stopsPostgres, planReinit, reinit)
+	repairSpec := ops.Implement(api.OpRecoverData, stopsPostgres, repair.plan, repair.run)
 	return ops.Feature{
 		Operations: []ops.Spec{
-			ops.Resumable(ops.Long(ops.Implement(api.OpReinit, stopsPostgres, planReinit, reinit), reinitCommand), unfinishedCopy(n)),
-			ops.Long(ops.Implement(api.OpRecoverData, stopsPostgres, repair.plan, repair.run), repairCommand),
+			ops.Resumable(ops.Long(reinitSpec, reinitCommand), unfinishedCopy(n, finishReinit)),
+			ops.Resumable(ops.Long(repairSpec, repairCommand), unfinishedCopy(n, finishRepair)),
 			ops.Implement(api.OpMaintenance, stopsPostgres, planMaintenance, runMaintenance),
 			ops.Long(ops.Implement(api.OpUpgradePostgres, stopsPostgres, planUpgradePostgres, upgradePostgres), minorUpgradeCommand),
 		},

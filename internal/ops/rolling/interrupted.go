@@ -25,16 +25,33 @@ func minorUpgradeCommand(req api.UpgradePostgresRequest) ops.CommandLine {
 	return ops.CommandLine("pgha upgrade postgres").Flag("no-download", req.NoDownload)
 }
 
-// unfinishedCopy resumes a reinit whose copy has begun. Patroni completes the copy by itself, and a new reinit would start it again.
-func unfinishedCopy(n *node.Node) func(*api.ReinitResult) *ops.Unfinished {
+// afterCopy completes an operation whose copy has ended, and returns its result.
+type afterCopy func(context.Context, *node.Node, *ops.Run, api.ReinitResult) (any, error)
+
+// unfinishedCopy resumes an operation whose copy has begun. Patroni completes the copy by itself, and a new command would start it again.
+func unfinishedCopy(n *node.Node, finish afterCopy) func(*api.ReinitResult) *ops.Unfinished {
 	return func(begun *api.ReinitResult) *ops.Unfinished {
 		if begun == nil || !node.HasMember(n.World().Members, begun.Node) {
 			return nil
 		}
 		return &ops.Unfinished{Watches: true, Delay: ops.CommandDelay, Run: func(ctx context.Context, run *ops.Run) (any, error) {
-			return begun, awaitCopied(ctx, n, run, *begun)
+			if err := ops.Yielding(ctx, run, func() error { return awaitCopied(ctx, n, run, *begun) }); err != nil {
+				return nil, err
+			}
+			return finish(ctx, n, run, *begun)
 		}}
 	}
+}
+
+func finishReinit(_ context.Context, n *node.Node, run *ops.Run, copied api.ReinitResult) (any, error) {
+	if n.World().Data[copied.Node].IsDamaged() {
+		run.Report("%s counts as damaged until its new copy is verified: pgha doctor --data", copied.Node)
+	}
+	return copied, nil
+}
+
+func finishRepair(ctx context.Context, n *node.Node, run *ops.Run, copied api.ReinitResult) (any, error) {
+	return api.Repair{Copy: []string{copied.Node}}, requireRepaired(ctx, n, run, nil)
 }
 
 // awaitCopied waits until the node streams from any primary. The source of its copy is unknown, so its recorded damage remains.
@@ -54,15 +71,14 @@ func awaitCopied(ctx context.Context, n *node.Node, run *ops.Run, begun api.Rein
 			return "", false, fmt.Errorf("%s %w", name, node.ErrUnresponsive)
 		}
 		progress.askPrimary(ctx, n, name)
-		return "until " + name + " has copied the primary", s.Leader == name || m.Postgres == api.Replica && !m.NotStreaming, nil
+		isInSync := s.Promise.Holds || len(s.Promise.Weakened) > 0 || m.Remote || m.NoFailover
+		follows := m.Postgres == api.Replica && !m.NotStreaming && isInSync
+		return "until " + name + " has copied the primary", follows || s.Leader == name, nil
 	})
 	if err != nil {
 		return err
 	}
 	run.Report("%s follows the primary; %s", name, describeOldData(begun.Aside))
-	if n.World().Data[name].IsDamaged() {
-		run.Report("%s counts as damaged until its new copy is verified: pgha doctor --data", name)
-	}
 	return nil
 }
 
