@@ -32,7 +32,7 @@ func TestPairsWithMajorUpgrade(t *testing.T) {
 	}
 	s.Try(t, []pairs.Pair{
 		{Operation: upgrade, On: pairs.Primary, Disturbance: pairs.KilledDaemon, Want: pairs.AnyEnd},
-		{Operation: upgrade, On: pairs.Replica, Disturbance: pairs.LostTerminal, Want: pairs.Done},
+		{Operation: upgrade, On: pairs.Replica, Disturbance: pairs.KilledCommand, Want: pairs.Done},
 	})
 }
 

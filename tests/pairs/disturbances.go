@@ -11,7 +11,8 @@ import (
 
 // The disturbances that any cluster allows.
 var (
-	LostTerminal  = Disturbance{Name: "lost terminal", Cause: loseTerminal}
+	LostTerminal  = Disturbance{Name: "lost terminal", Cause: func(t *testing.T, tr *Trial) { tr.loseCommand(t, syscall.SIGHUP) }}
+	KilledCommand = Disturbance{Name: "killed command", Cause: func(t *testing.T, tr *Trial) { tr.loseCommand(t, syscall.SIGKILL) }}
 	SameCommand   = Disturbance{Name: "same command", Cause: repeatCommand}
 	OtherCommands = Disturbance{Name: "other commands", Cause: tryOtherCommands}
 	Cancel        = Disturbance{Name: "cancel", Cause: cancelFromOtherNode}
@@ -22,9 +23,9 @@ var (
 	Restart      = Disturbance{Name: "restart", Cause: func(t *testing.T, tr *Trial) { tr.restart(t, tr.Owner, syscall.SIGTERM) }}
 )
 
-// loseTerminal hangs up on the command. The operator then follows the operation from another node.
-func loseTerminal(t *testing.T, tr *Trial) {
-	clustertest.Must(t, tr.Host(tr.Owner).Signal(tr.command.cmd, syscall.SIGHUP))
+// loseCommand ends the command with a signal. The operator then follows the operation from another node.
+func (tr *Trial) loseCommand(t *testing.T, sig syscall.Signal) {
+	clustertest.Must(t, tr.Host(tr.Owner).Signal(tr.command.cmd, sig))
 	if tr.command.wait(t) == nil {
 		t.Error("the command reported success before the end of the operation")
 	}

@@ -29,10 +29,11 @@ func TestPairs(t *testing.T) {
 		{Table, Replica, Failover, AnyEnd},
 		{Reinit, Primary, KilledDaemon, Done},
 		{Repair, Primary, LostTerminal, Done},
-		{Repair, Replica, Restart, Interrupted},
+		{Repair, Replica, Restart, Done},
+		{Reinit, Replica, Restart, Done},
 		{rotation, Primary, Failover, Done},
 		{rotation, Replica, SameCommand, Done},
-		{upgrade, Replica, LostTerminal, Done},
+		{upgrade, Replica, KilledCommand, Done}, // this command outlives its terminal
 		{upgrade, Primary, KilledDaemon, Interrupted},
 		{dbImport, Primary, LostTerminal, Done},
 		{dbImport, Primary, KilledDaemon, Interrupted},

@@ -88,8 +88,8 @@ func (tr *Trial) complete(t *testing.T, record api.Operation) {
 	if record.State == api.OperationInterrupted && record.Continue == "" {
 		t.Fatal("the interrupted operation names no command that continues it")
 	}
-	// Only an unfinished restore and damaged data need the operator. Otherwise the cluster must recover with its rows unchanged.
-	if tr.awaitIdle(t).Restoring == nil && tr.Operation.Kind != string(api.OpRecoverData) {
+	// The cluster must recover by itself and be unchanged, unless a restore is unfinished or an import has its subscription.
+	if tr.awaitIdle(t).Restoring == nil && tr.Operation.Kind != string(api.OpImport) {
 		tr.AwaitHealthy(t)
 		tr.Model.Check(t, tr.dataNodes()...)
 	}
