@@ -152,6 +152,11 @@ type Report struct {
 	HostEvent *HostEvent `json:"host_event,omitempty"`
 	// Claims declare what the node's copies and backups need.
 	Claims []Claim `json:"claims,omitempty"`
+	// OutOfService is set on a node that neither votes nor serves until an operator acts. It is the code of the cause.
+	OutOfService Code `json:"out_of_service,omitempty"`
+	// DataDir and Repository are the node's two copies of the data.
+	DataDir    DataDir    `json:"data_dir,omitzero"`
+	Repository Repository `json:"repository,omitzero"`
 }
 
 // PartEtcdData prefixes the problem of a node whose etcd data has diverged.

@@ -81,6 +81,8 @@ type Status struct {
 	// Conditions have unique keys. During an outage, ToDo shows only some of them.
 	// Older versions send none: read them with [Status.ActiveConditions].
 	Conditions Conditions `json:"conditions,omitzero"`
+	// Next leads towards a healthy cluster while a member, its data or the primary is missing.
+	Next NextSteps `json:"next_steps,omitempty"`
 	// Floating has an entry for each address of the setting floating.
 	Floating []Floating `json:"floating,omitempty"`
 	// Bypass and Pooler are the settings of these names.

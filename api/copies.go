@@ -1,0 +1,46 @@
+package api
+
+import "time"
+
+// DataDirState says what a data node's data directory holds. It is empty if that is unknown, as for a node of version 0.5.0.
+type DataDirState string
+
+// The values of [DataDirState].
+const (
+	DataDirPresent DataDirState = "present"
+	// DataDirMissing means that the directory is absent or empty, or holds only the remains of a database or an unfinished copy.
+	DataDirMissing DataDirState = "missing"
+	// DataDirUnmounted means that the file system that held the database is not mounted. The data may be intact.
+	DataDirUnmounted DataDirState = "unmounted"
+)
+
+// DataDir describes a node's data directory, whether or not PostgreSQL runs.
+type DataDir struct {
+	State DataDirState `json:"state,omitempty"`
+	// Path is the data directory, or the mount point that is not mounted.
+	Path string `json:"path,omitempty"`
+	// Blocked is set if the node will not replace missing data with a copy of the primary by itself.
+	Blocked bool `json:"blocked,omitempty"`
+}
+
+// RepositoryState says whether a node can restore from its backup repository. It is empty until the node has looked.
+type RepositoryState string
+
+// The values of [RepositoryState].
+const (
+	RepositoryRestorable  RepositoryState = "restorable"
+	RepositoryEmpty       RepositoryState = "empty" // there is no repository, or it has no backup
+	RepositoryUnreachable RepositoryState = "unreachable"
+)
+
+// Repository is what a data node has seen of its backup repository while the cluster has no primary.
+type Repository struct {
+	State RepositoryState `json:"state,omitempty"`
+	// Local is set for the repository on the node's own disk.
+	Local bool `json:"local,omitempty"`
+	// LastWAL is the name of the newest WAL file that a restore reaches, and Until the time at which it was archived.
+	LastWAL string    `json:"last_wal,omitempty"`
+	Until   time.Time `json:"until,omitzero"`
+	// Problem says why the repository is unreachable.
+	Problem string `json:"problem,omitempty"`
+}
