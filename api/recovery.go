@@ -25,6 +25,20 @@ type RecoverRequest struct {
 	Older bool `json:"older,omitempty"`
 }
 
+// RecoverySource describes a data node as the source of a new generation. Text is empty if that is unknown.
+type RecoverySource struct {
+	// Complete and Text are the Complete and Holds of the node's [RecoverPlan].
+	Complete bool   `json:"complete,omitempty"`
+	Text     string `json:"text,omitempty"`
+	// Snapshot is the path of the newest snapshot that the node can restore.
+	Snapshot string `json:"snapshot,omitempty"`
+	// NeedsSnapshot is set if the node's own etcd data cannot be read.
+	NeedsSnapshot bool `json:"needs_snapshot,omitempty"`
+	// Timeline and LSN are the end of the node's WAL, also while PostgreSQL is stopped. They are 0 if unknown.
+	Timeline int    `json:"timeline,omitempty"`
+	LSN      uint64 `json:"lsn,omitempty"`
+}
+
 // RecoverPlan previews a recovery or explains why it is refused.
 type RecoverPlan struct {
 	Refusal    string        `json:"refusal,omitempty"`

@@ -157,6 +157,8 @@ type Report struct {
 	// DataDir and Repository are the node's two copies of the data.
 	DataDir    DataDir    `json:"data_dir,omitzero"`
 	Repository Repository `json:"repository,omitzero"`
+	// Recovery is set on a data node that has no quorum or is out of service, once the node has examined itself.
+	Recovery RecoverySource `json:"recovery,omitzero"`
 }
 
 // PartEtcdData prefixes the problem of a node whose etcd data has diverged.
