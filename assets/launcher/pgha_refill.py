@@ -4,6 +4,7 @@ Patroni sees such a directory as empty. It then needs none of its files, gives u
 """
 import contextlib
 import logging
+import os
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -31,6 +32,15 @@ def describe(operation: str) -> str:
 
 def report_waiting(operation: str) -> None:
     report('problem', describe(operation) + '. It is copied again when another node is the primary and failover is not paused')
+
+
+def unmounted_disk() -> str:
+    """Returns a mount point that held the database and is not mounted, or ''. The daemon keeps the list."""
+    try:
+        points = os.fsdecode(Path(os.environ['PGHA_MOUNTS']).read_bytes()).splitlines()
+    except (KeyError, OSError):
+        return ''
+    return next((point for point in points if os.path.isabs(point) and not os.path.ismount(point)), '')
 
 
 def unmark_finished(data_dir: str) -> str:
@@ -114,6 +124,8 @@ def install() -> None:
         return not is_empty(self) and Path(self.data_dir, 'PG_VERSION').is_file()
 
     def bootstrap_when_safe(self: Any) -> Any:
+        if point := unmounted_disk():
+            return 'waiting until %s is mounted' % point
         operation = unfinished.pending(self.state_handler.data_dir)
         action = decide_refill(operation, not self.cluster.is_unlocked())
         if action == PROCEED:

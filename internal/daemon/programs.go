@@ -19,7 +19,7 @@ func (d *Daemon) programsFeature() ops.Feature {
 			programs.TrySettingsTask.Endpoint(d.Node, node.DataMembers),
 			warm.Endpoint(d.Node),
 		},
-		DataJobs: []schedule.Job{d.programs.RoleDefaultsJob(), d.warmer.Job()},
+		DataJobs: []schedule.Job{d.programs.RoleDefaultsJob(), d.programs.DataMountsJob(), d.warmer.Job()},
 		DataLoops: ops.Loops{
 			"keep packages": d.programs.MarkPackagesManual,
 		},

@@ -98,7 +98,10 @@ func (t *Telemetry) reportDataNode(ctx context.Context, r *api.Report) {
 	t.parts.Databases.ReportDependencies(r)
 	r.RestartPending = t.parts.Programs.PendingRestarts(ctx)
 	r.Postgres = t.PostgresReport(ctx, t.Config.Address, t.Config.Ports.Patroni)
-	r.Postgres.Failure = t.parts.Databases.NotRunningReason(r.Postgres)
+	r.DataDir = t.parts.Programs.DataDir(ctx)
+	if r.DataDir.State != api.DataDirMissing && r.DataDir.State != api.DataDirUnmounted { // PostgreSQL's message would hide the cause
+		r.Postgres.Failure = t.parts.Databases.NotRunningReason(r.Postgres)
+	}
 	if t.parts.Keeper.IsInstalled() {
 		p := t.parts.Watcher.Latest()
 		r.Postgres.NotStreaming = p.Kind == postgres.Recovery && !p.Streaming

@@ -156,6 +156,9 @@ func (p Paths) Units() string { return filepath.Join(p.Lib, "units.json") }
 // Marks returns the path of the markers with which nodes detect a rolled-back disk.
 func (p Paths) Marks() string { return filepath.Join(p.Lib, "marks.json") }
 
+// DataMounts returns the path of the list of mount points that hold the database, one per line. Patroni reads it.
+func (p Paths) DataMounts() string { return filepath.Join(p.Lib, "data-mounts") }
+
 // PoolerDir returns the directory of PgBouncer's configuration.
 func (p Paths) PoolerDir() string { return filepath.Join(p.Lib, "pooler") }
 

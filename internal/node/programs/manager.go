@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/memo"
@@ -87,6 +89,7 @@ type Manager struct {
 	pooler           poolerState
 	cpuCounters      map[string]cpuCounter // by process; CollectProcessMetrics only
 	setAsideMu       sync.Mutex            // held while the data directory is moved aside
+	inspections      singleflight.Group    // of the data directory, so that a hung disk blocks one thread
 
 	mu         sync.Mutex
 	appliedRev int64 // revision of the applied settings
@@ -252,16 +255,12 @@ func (m *Manager) makeDataDirs() error {
 		{m.n.Paths.HAProxyRun(), 0o700, int(ha.UID), int(ha.GID)},
 		{m.n.Paths.PostgresSocket(), 0o750, int(pg.UID), int(pg.GID)},
 		{m.n.Paths.LogFiles().Postgres, 0o750, int(pg.UID), int(pg.GID)},
-		{filepath.Join(m.n.Paths.Lib, "postgres"), 0o711, 0, 0},
 	} {
 		if err := fsx.MakeDir(d.path, d.mode, d.uid, d.gid); err != nil {
 			return err
 		}
 	}
-	if m.n.State.Adopted != "" {
-		return nil
-	}
-	return fsx.MakeDir(filepath.Dir(m.n.Config.Postgres.DataDir), 0o750, int(pg.UID), int(pg.GID))
+	return m.makeDatabaseParent()
 }
 
 // fileLimit returns want, capped at this process's hard limit.

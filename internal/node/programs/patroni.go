@@ -45,7 +45,7 @@ func (m *Manager) patroniSpec(path string, args []string) supervisor.Spec {
 		Name: "patroni", Path: path, Args: args,
 		// The postmaster inherits Patroni's protection from the OOM killer; a backend must be killed instead.
 		Env: append([]string{launcher, socket, session, superuserSession, "PGHA_ENVIRONMENT=" + string(extraEnv),
-			"PGHA_COMPARED=" + m.n.Paths.EtcdCompared(), "HOME=" + m.n.Paths.PatroniDir(),
+			"PGHA_COMPARED=" + m.n.Paths.EtcdCompared(), "PGHA_MOUNTS=" + m.n.Paths.DataMounts(), "HOME=" + m.n.Paths.PatroniDir(),
 			"LDAPCONF=" + filepath.Join(m.n.Paths.LDAPDir(), patroni.LDAPConf), // always set, so that LDAP needs no restart
 			"PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0"},
 			supervisor.PlainEnv...),
@@ -170,6 +170,7 @@ func (m *Manager) ReconcilePatroni(ctx context.Context, w node.World) error {
 	if err := m.seedAdoptedConfig(ctx, w, cfg); err != nil {
 		return err
 	}
+	_ = m.makeDatabaseParent() // on a disk that was mounted just now; DataMountsJob retries
 	return m.start(ctx, m.Patroni)
 }
 
@@ -225,6 +226,9 @@ func (m *Manager) mustWait(w node.World) (bool, string) {
 		return true, "waiting for etcd: " + m.host.Voters()
 	case !w.View.Initialized && !m.n.State.IsBootstrapNode:
 		return true, "waiting for the first node to initialise PostgreSQL"
+	}
+	if err := m.CheckMounted(); err != nil {
+		return true, "waiting for a disk: " + err.Error()
 	}
 	waitReason := m.host.Holds.Reason()
 	return waitReason != "", waitReason

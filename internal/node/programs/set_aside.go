@@ -98,6 +98,9 @@ func (m *Manager) Discard(ctx context.Context, primary string) error {
 }
 
 func (m *Manager) clearDataDir(ctx context.Context, size uint64, primary string, discard bool) (path string, err error) {
+	if err := m.CheckMounted(); err != nil {
+		return "", err
+	}
 	dir := filepath.Clean(m.n.Config.Postgres.DataDir)
 	info, err := patroni.InspectDataDir(dir)
 	if err != nil {
@@ -192,6 +195,9 @@ func (m *Manager) IsDatabaseRunning() bool {
 
 // CheckMovable returns an error if this node's data cannot be moved aside for a restore.
 func (m *Manager) CheckMovable() error {
+	if err := m.CheckMounted(); err != nil {
+		return err
+	}
 	dir := filepath.Clean(m.n.Config.Postgres.DataDir)
 	info, err := patroni.InspectDataDir(dir)
 	if err != nil || info.State == patroni.DataDirEmpty {

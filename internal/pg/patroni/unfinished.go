@@ -32,7 +32,7 @@ const (
 	OperationRestore  Operation = "restore"
 	OperationUpgrade  Operation = "pg_upgrade"
 	OperationDeletion Operation = "deletion"
-	operationRewind   Operation = "pg_rewind"
+	OperationRewind   Operation = "pg_rewind"
 	operationUnknown  Operation = "operation"
 )
 
@@ -62,7 +62,7 @@ func pendingOperation(dir string) Operation {
 		return operation
 	}
 	if isHalfRewound(dir) {
-		return operationRewind
+		return OperationRewind
 	}
 	return ""
 }

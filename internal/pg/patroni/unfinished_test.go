@@ -54,7 +54,7 @@ func TestUnfinishedRule(t *testing.T) {
 		"empty marker":             {steps{mark, truncateMarker}, operationUnknown},
 		"no data":                  {steps{mark, remove}, ""},
 		"copied again by 0.4.0":    {steps{mark, remove, serve}, ""},
-		"half rewound by 0.4.0":    {steps{rewindAsRelease}, operationRewind},
+		"half rewound by 0.4.0":    {steps{rewindAsRelease}, OperationRewind},
 		"good data put back":       {steps{moveAway, mark, moveBack}, ""},
 		"unfinished data put back": {steps{mark, moveAway, moveBack}, OperationRestore},
 		"replaced by a restore":    {steps{mark, remove, swapIn}, ""},
