@@ -77,7 +77,7 @@ func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 		"--restore", key.String(), "--store", "file://" + movedDir}
 	r.MustFail(t, "m1", restore, "has no backup of this cluster", key.ClusterID)
 	clustertest.Must(t, os.Rename(filepath.Join(repoDir, key.ClusterID), filepath.Join(movedDir, key.ClusterID)))
-	backdateRepository(t, movedDir)
+	clustertest.BackdateRepository(t, movedDir)
 	clustertest.Must(t, r.Start(timeoutCtx(t, waitTimeout), "m1", restore...))
 	clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "the end of init", func() error {
 		out, err := r.Output("m1")

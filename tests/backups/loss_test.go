@@ -5,7 +5,6 @@ package backups
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -69,7 +68,7 @@ func TestTotalLoss(t *testing.T) {
 
 	clustertest.Must(t, r.PowerOff("n1"))
 	clustertest.Must(t, r.PowerOff("n2"))
-	backdateRepository(t, repoDir)
+	clustertest.BackdateRepository(t, repoDir)
 	// Kill the first attempt midway.
 	clustertest.Must(t, r.Start(timeoutCtx(t, waitTimeout), "m1", "init", "--no-service", "--yes", "--memory", testbed.Memory,
 		"--name", "m1", "--address", r.Addr("m1"), "--restore-file", key))
@@ -131,18 +130,6 @@ func TestTotalLoss(t *testing.T) {
 	// A lost host boots. It can learn of its replacement only from the repository.
 	clustertest.Must(t, r.PowerOn(timeoutCtx(t, waitTimeout), "n1"))
 	r.AwaitCondition(t, "n1", api.CodeGenerationReplaced)
-}
-
-// backdateRepository makes all files in the repository one hour old, as if the hosts had been lost a while ago.
-func backdateRepository(t *testing.T, repoDir string) {
-	t.Helper()
-	at := time.Now().Add(-time.Hour)
-	clustertest.Must(t, filepath.Walk(repoDir, func(path string, _ os.FileInfo, err error) error {
-		if err != nil {
-			return err
-		}
-		return os.Chtimes(path, at, at)
-	}))
 }
 
 // TestClone clones a running cluster from its backups. The clone must be independent from the start.

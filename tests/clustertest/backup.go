@@ -57,6 +57,18 @@ func RepositoryDir(t *testing.T) string {
 	return dir
 }
 
+// BackdateRepository makes all files in the repository one hour old, as if the hosts had been lost a while ago.
+func BackdateRepository(t *testing.T, repoDir string) {
+	t.Helper()
+	at := time.Now().Add(-time.Hour)
+	Must(t, filepath.Walk(repoDir, func(path string, _ os.FileInfo, err error) error {
+		if err != nil {
+			return err
+		}
+		return os.Chtimes(path, at, at)
+	}))
+}
+
 // RecoveryKeyFile saves the cluster's recovery key in a file that all hosts of the lab can read.
 func (c *Cluster) RecoveryKeyFile(t *testing.T, host string) string {
 	t.Helper()
