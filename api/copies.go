@@ -1,6 +1,9 @@
 package api
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // DataDirState says what a data node's data directory holds. It is empty if that is unknown, as for a node of version 0.5.0.
 type DataDirState string
@@ -38,9 +41,19 @@ type Repository struct {
 	State RepositoryState `json:"state,omitempty"`
 	// Local is set for the repository on the node's own disk.
 	Local bool `json:"local,omitempty"`
+	// From is the earliest time from which the WAL is complete.
+	From time.Time `json:"from,omitzero"`
 	// LastWAL is the name of the newest WAL file that a restore reaches, and Until the time at which it was archived.
 	LastWAL string    `json:"last_wal,omitempty"`
 	Until   time.Time `json:"until,omitzero"`
+	// Timeline and LSN are the end of that file. Its last record may end earlier.
+	Timeline int    `json:"timeline,omitempty"`
+	LSN      uint64 `json:"lsn,omitempty"`
 	// Problem says why the repository is unreachable.
 	Problem string `json:"problem,omitempty"`
+}
+
+// Compare returns a positive number if r reaches a newer state than other.
+func (r Repository) Compare(other Repository) int {
+	return cmp.Or(cmp.Compare(r.Timeline, other.Timeline), cmp.Compare(r.LSN, other.LSN))
 }

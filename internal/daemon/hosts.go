@@ -126,7 +126,7 @@ func (d *Daemon) restoreHost() restore.Host {
 			}
 			return engines
 		},
-		LocalPostgres: d.programs, Holds: &d.holds, OwnsGate: d.keeper.IsPrimary,
+		LocalPostgres: d.programs, Holds: &d.holds, OwnsGate: d.keeper.IsPrimary, OwnRepository: d.backups.OwnRepository,
 	}
 }
 

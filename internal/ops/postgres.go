@@ -18,6 +18,7 @@ type LocalPostgres interface {
 	IsDatabaseRunning() bool
 	StopDatabase(context.Context) error
 	StopPatroni(context.Context) error
+	CheckMounted() error
 	CheckMovable() error
 	PatroniVersion() string
 	CheckPatroni(context.Context) error

@@ -41,6 +41,11 @@ var guards = map[string]guard{
 	"task give-up-claim":  {"backup.withoutRead", "presumed"},
 	"task read-operation": {"ops.readOn", "CodeBadRequest"},
 	"task stop-operation": {"ops.lock", "ID"},
+
+	"task look-at-past .to.archive_end":    {"restore.DecideRescue", "mayHaveUsableData"},
+	"task look-at-restore .to.archive_end": {"restore.DecideRescue", "mayHaveUsableData"},
+	"task prepare-restore .to.archive_end": {"restore.DecideRescue", "mayHaveUsableData"},
+	"task show-past .archive_end":          {"restore.DecideRescue", "mayHaveUsableData"},
 }
 
 func TestReleaseAcceptsRequests(t *testing.T) {

@@ -199,11 +199,10 @@ func (m *Manager) CheckMovable() error {
 		return err
 	}
 	dir := filepath.Clean(m.n.Config.Postgres.DataDir)
-	info, err := patroni.InspectDataDir(dir)
-	if err != nil || info.State == patroni.DataDirEmpty {
-		return err
-	}
 	mounted, err := isMountPoint(dir)
+	if errors.Is(err, unix.ENOENT) {
+		return nil
+	}
 	if err != nil {
 		return err
 	}

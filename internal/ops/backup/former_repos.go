@@ -122,7 +122,7 @@ func (m *Manager) removeForgottenConfigs(v storedSettings) error {
 			err = errors.Join(err, os.RemoveAll(file))
 		}
 	}
-	return err
+	return errors.Join(err, os.RemoveAll(m.n.Paths.BackupConf()+ownSuffix))
 }
 
 // isLocalRepoRead reports whether a peer's request only reads the named node's local repository. Reads stay allowed when that

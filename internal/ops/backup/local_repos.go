@@ -321,13 +321,15 @@ func (m *Manager) prepareLocalRepos(ctx context.Context, v storedSettings) error
 }
 
 // excludeUnreachable stops archiving to unreachable nodes. After a failover, the former primary would otherwise block the new
-// primary's archiving.
+// primary's archiving. A repository that may be unusable is excluded too, until it has been prepared again.
 func (m *Manager) excludeUnreachable(v storedSettings) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*node.PeerTimeout)
 	defer cancel()
 	reports := m.n.Peers.FetchReports(ctx, m.n.World().Members)
 	for _, name := range v.repoNodes() {
-		if _, ok := reports[name]; !ok && name != m.n.Config.Name {
+		r, answers := reports[name]
+		isUsable := answers && r.OutOfService == "" && r.Repository.State != api.RepositoryEmpty
+		if !isUsable && name != m.n.Config.Name {
 			m.readiness.markUnready(name, time.Time{})
 		}
 	}

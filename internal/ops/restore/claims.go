@@ -63,8 +63,11 @@ func (c candidate) onlyRepo() int {
 	return c.Repo
 }
 
-// admitScratch refuses a scratch copy for which the live database's disk has no room.
+// admitScratch refuses a scratch copy for which the live database's disk has no room, or is not mounted.
 func (m *Manager) admitScratch(size int64, limit diskuse.Level) error {
+	if err := m.host.CheckMounted(); err != nil {
+		return err
+	}
 	if err := node.AdmitCopy(diskuse.Measure(m.workspace(checkName).Dir), uint64(size), limit); err != nil {
 		return cluster.Errorf(cluster.CodeConflict, "the data disk of %s lacks room: %s; see pgha help full-disk", m.n.Config.Name, err)
 	}

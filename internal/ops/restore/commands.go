@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"pgha/api"
@@ -23,7 +24,7 @@ func inPlaceCommand(req api.RestoreRequest) ops.CommandLine {
 
 // declare tells the runner what an in-place restore needs, and which command continues it: "10 min ago" would mean another time.
 func (op operation) declare(n *node.Node, run *ops.Run) {
-	run.NeedsNodes(n.DataNodes()...)
+	run.NeedsNodes(slices.DeleteFunc(n.DataNodes(), func(name string) bool { return !op.needs(name) })...)
 	run.ContinueWith(string(inPlaceCommand(api.RestoreRequest{To: op.To, Undo: op.Undo, Discard: op.Discard})))
 }
 

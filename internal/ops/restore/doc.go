@@ -15,6 +15,7 @@
 //   - An in-place restore is stored in etcd before any server stops. Each phase is idempotent, so an interrupted restore can be
 //     resumed with the same command or rolled back.
 //   - No PostgreSQL serves while the data is replaced. Replicas stop before the primary and start after it, which prevents split-brain.
+//   - A restore needs no data directory. If no node has usable data, it needs no other data node either: see [DecideRescue].
 //   - Without --discard, a restore moves the former data aside and never deletes it. It deletes only in directories reserved for
 //     copies from the repository.
 //   - Each timeline is archived from its start and each fork is recorded, so a later restore follows the timeline that was active

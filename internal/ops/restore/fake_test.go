@@ -16,6 +16,7 @@ type fakePostgres struct {
 }
 
 func (*fakePostgres) DatabaseUser() supervisor.User { return supervisor.User{} }
+func (*fakePostgres) CheckMounted() error           { return nil }
 func (*fakePostgres) CheckMovable() error           { return nil }
 func (f *fakePostgres) IsDatabaseRunning() bool     { return f.running.Load() }
 

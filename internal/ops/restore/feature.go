@@ -17,6 +17,7 @@ import (
 // feature of backups, whose report it extends.
 func (m *Manager) Feature(runner *ops.Runner) ops.Feature {
 	heartbeats := &heartbeatWriter{m: m}
+	repository := &repositoryWatch{m: m}
 	inPlace := ops.Implement(api.OpRestore, ops.DataNode|ops.Lock|ops.ReplicaOutage, m.planInPlace, m.restoreInPlace)
 	return ops.Feature{
 		Operations: []ops.Spec{
@@ -53,13 +54,17 @@ func (m *Manager) Feature(runner *ops.Runner) ops.Feature {
 		DataJobs: []schedule.Job{
 			external.GapsJob(m.n, m.host.OwnsGate),
 			heartbeats.job(),
+			repository.job(),
 			m.misdatedJob(),
 			m.formerDataJob(),
 			m.checkJob(runner),
 			m.checkCleanupJob(),
 		},
-		DataReport: heartbeats.report,
-		Keys:       []string{check.Key, KeyState, keyMisdated},
+		DataReport: func(ctx context.Context, r *api.Report) {
+			heartbeats.report(ctx, r)
+			repository.report(r)
+		},
+		Keys: []string{check.Key, KeyState, keyMisdated},
 		Load: func(ctx context.Context, store *cluster.Reader, w *node.World) error {
 			if err := check.Load(ctx, store, w); err != nil {
 				return err

@@ -72,6 +72,11 @@ type PreflightResult struct {
 	AsideUnusable bool `json:"gone,omitempty"`
 	// CopiesFirst means that the node serves [PrepareTask] for this request. Older versions do not.
 	CopiesFirst bool `json:"copies_first,omitempty"`
+	// Empty means that the node has no data. Overwrite is set if that empty directory cannot be moved, as on a new disk.
+	Empty     bool `json:"empty,omitempty"`
+	Overwrite bool `json:"overwrite,omitempty"`
+	// Until is when the last WAL file that the backup reaches was archived.
+	Until time.Time `json:"until,omitzero"`
 }
 
 // TimelineStatus reports whether the primary's timeline is in the repository.
@@ -97,10 +102,16 @@ func (m *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 		return out, cluster.Errorf(cluster.CodeConflict, "%s is in progress on %s: follow or cancel it with pgha operation",
 			busy, m.n.Config.Name)
 	}
+	out.Empty = isEmptyData(m.n.Config.Postgres.DataDir)
+	if err := m.host.CheckMounted(); err != nil {
+		return out, err
+	}
 	if !req.Discard {
-		if err := m.host.CheckMovable(); err != nil {
+		err := m.host.CheckMovable()
+		if err != nil && (!out.Empty || req.To == nil) {
 			return out, err
 		}
+		req.Discard, out.Overwrite = err != nil, err != nil
 	}
 	if req.Aside != "" {
 		aside := m.asidePath(operation{Aside: filepath.Base(req.Aside)})
@@ -127,7 +138,7 @@ func (m *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 		return out, asRefusal(err)
 	}
 	out.BackupEnd, out.Size = plan.first().Stop, plan.first().Size
-	out.CopiesFirst = !req.Discard
+	out.CopiesFirst, out.Until = !req.Discard, plan.lastReached().at
 	out.Free, err = m.freeSpace()
 	return out, err
 }
@@ -156,17 +167,14 @@ func (m *Manager) timelineStatus(ctx context.Context, _ node.None) (out Timeline
 	if err != nil || len(info.Backups) == 0 {
 		return out, asRefusal(err)
 	}
-	last := info.Backups[len(info.Backups)-1]
-	archive, err := e.Archive(ctx, last.Repo, last.Archive)
-	if err != nil {
-		return out, asRefusal(err)
-	}
-	if _, hasHistory := archive.Forks[s.Timeline]; hasHistory {
-		for file := range archive.Segments {
-			out.Archived = out.Archived || file.Timeline == s.Timeline
+	for _, repo := range info.Repos { // a node's repository may still be catching up
+		archive, listErr := e.Archive(ctx, repo.Number, info.Backups[len(info.Backups)-1].Archive)
+		if _, hasHistory := archive.Forks[s.Timeline]; hasHistory && archive.LastFileStart(s.Timeline, pgbackrest.DefaultSegmentSize) > 0 {
+			return TimelineStatus{s.Timeline, true}, nil
 		}
+		err = cmp.Or(err, listErr)
 	}
-	return out, nil
+	return out, asRefusal(err)
 }
 
 // preflight is a request with its evaluation.
@@ -189,18 +197,16 @@ func (m *Manager) observe(ctx context.Context, n *node.Node, req *request) (rev 
 	if err != nil {
 		return 0, err
 	}
-	// A switchover may be in progress.
-	for start := time.Now(); req.leader == "" && time.Since(start) < failoverTimeout && ctx.Err() == nil; poll.Sleep(ctx, time.Second) {
-		l, err := n.Leadership(ctx)
-		if err != nil {
-			return 0, err
-		}
-		req.paused = l.View.Paused
-		req.leader, req.gateOwner = l.Serving(), l.Record.Owner
-		if req.leader != "" || req.Current != nil {
-			break
-		}
+	req.outage = observeOutage(ctx, n)
+	l, err := n.Leadership(ctx)
+	if err == nil && req.Current == nil {
+		l, err = awaitLeadership(ctx, n, slices.ContainsFunc(req.outage.Nodes, DataNode.mayHaveUsableData))
 	}
+	if err != nil {
+		return 0, err
+	}
+	req.paused, req.outage.LastPrimary = l.View.Paused, l.Record.Owner
+	req.leader, req.gateOwner = l.Serving(), l.Record.Owner
 	if req.Current != nil {
 		_, err := n.Member(req.Current.Node)
 		req.nodeRemoved = err != nil
@@ -234,14 +240,27 @@ func (m *Manager) runPreflight(ctx context.Context, n *node.Node, req api.Restor
 	if err != nil || o.step != stepBegin {
 		return o, err
 	}
+	o, err = assignNode(ctx, n, o, req)
+	o.next.WasEmpty, o.next.Discard = o.nodeResult.Empty, o.next.Discard || o.nodeResult.Overwrite
+	return o, err
+}
+
+// assignNode completes the evaluation of a new operation with the node that runs it.
+func assignNode(ctx context.Context, n *node.Node, o preflight, req api.RestoreRequest) (preflight, error) {
 	now := time.Now().UTC()
 	aside := filepath.Base(filepath.Clean(n.Config.Postgres.DataDir)) + ".aside-" + now.Format("20060102T150405")
 	id, since := now.Format(idFormat), now.Truncate(time.Second)
 	o.next = operation{
 		ID: id, Phase: phaseStopReplicas, Since: since, Node: cmp.Or(o.leader, o.gateOwner), Aside: aside,
-		To: o.to.String(), RawTo: strings.TrimSpace(req.To), Target: o.to.wire(), Discard: req.Discard,
+		RawTo: strings.TrimSpace(req.To), Discard: req.Discard,
 	}
-	nodeReq := PreflightRequest{To: new(o.to.wire()), Discard: req.Discard}
+	if o.isRescue() {
+		if err := o.next.makeRescue(ctx, n, o.outage); err != nil {
+			return o, err
+		}
+	}
+	o.next.setTarget(o.to)
+	nodeReq := PreflightRequest{To: new(o.next.Target), Discard: req.Discard}
 	last := o.lastApplied()
 	if o.undo { // needs no space, so it discards nothing
 		o.next = operation{ID: id, Phase: phaseStopReplicas, Since: since, Undo: true, Node: last.Node, Aside: last.Aside}
@@ -349,6 +368,8 @@ func (p preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 	case op.Undo:
 		plan.Title = "Return the whole cluster to its state before " + p.lastApplied().String()
 		lost = fmt.Sprintf("Every commit since %s is discarded.", formatTime(p.lastApplied().Stopped))
+	case op.Rescue != nil:
+		lost = p.describeRescue()
 	case !p.to.at.IsZero():
 		lost = fmt.Sprintf("Every commit after %s is discarded: the last %s.", op.To, api.Age(now.Sub(p.to.at)))
 	case p.to.point != "", p.to.position.isSet():
@@ -366,7 +387,10 @@ func (p preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 		}
 	}
 	kept := fmt.Sprintf("The current data is kept on %s, and pgha restore undo goes back to it.", op.Node)
-	if op.Discard {
+	switch {
+	case op.WasEmpty:
+		kept = fmt.Sprintf("The data directory of %s is empty, so there is no data to keep.", op.Node)
+	case op.Discard:
 		kept = fmt.Sprintf("The current data is NOT kept: it is overwritten on %s. Once that has begun, "+
 			"only data in the backup repository can be recovered.", op.Node)
 	}
@@ -408,7 +432,8 @@ func (m *Manager) restoreInPlace(ctx context.Context, n *node.Node, run *ops.Run
 	case stepResume:
 		if !o.undo && o.Current.To != o.to.String() {
 			op := *o.Current
-			op.To, op.RawTo, op.Target = o.to.String(), strings.TrimSpace(req.To), o.to.wire()
+			op.RawTo = strings.TrimSpace(req.To)
+			op.setTarget(o.to)
 			op.ID = time.Now().UTC().Format(idFormat)
 			o.restoreState.Current = &op
 			if err := m.saveState(ctx, o.restoreState, o.rev); err != nil {
@@ -427,6 +452,9 @@ func (m *Manager) restoreInPlace(ctx context.Context, n *node.Node, run *ops.Run
 // start does the work that needs no outage, and then stores the restore in etcd.
 func (m *Manager) start(ctx context.Context, n *node.Node, run *ops.Run, o preflight) error {
 	o.next.declare(n, run)
+	if o.next.Rescue != nil { // --yes skips the plan
+		run.Report("%s", o.describeRescue())
+	}
 	if o.leader != "" {
 		// The present state must stay restorable.
 		run.Report("%s: archiving the newest WAL", o.leader)
@@ -526,13 +554,19 @@ func (m *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 				Node: op.Node, Aside: op.Aside}
 			former := "the former data is in " + op.Aside
 			op.Newest = result.Newest
-			if op.Discard {
+			switch {
+			case op.WasEmpty:
+				fork.Aside, former = "", "there was no former data"
+			case op.Discard:
 				fork.Aside, former = "", "the former data was overwritten"
 			}
 			run.Report("%s: the restored data is in place; %s", op.Node, former)
 			result.report(func(format string, args ...any) { run.Report("%s: %s", op.Node, fmt.Sprintf(format, args...)) })
 			state.Forks = append(state.Forks, fork)
-			extraOps = deletePatroniKeys(n, patroni.KeyStatus, patroni.KeySync, patroni.KeyFailover)
+			extraOps, err = op.switchTimeline(ctx, n, result.Timeline)
+			if err != nil {
+				return out, err
+			}
 			n.Event(api.EventRecovery, op.Node, run.Actor(), "%s: the data was replaced%s; %s",
 				op, formatLastCommit(result.Newest), former)
 			op.Phase = phaseStart
@@ -584,7 +618,7 @@ func formatLastCommit(at time.Time) string {
 // haltReplicas stops all failover candidates before the primary stops.
 func haltReplicas(ctx context.Context, n *node.Node, run *ops.Run, op operation) error {
 	for _, m := range n.World().Members {
-		if m.Role != cluster.RoleData || m.Name == op.Node {
+		if m.Role != cluster.RoleData || m.Name == op.Node || !op.needs(m.Name) {
 			continue
 		}
 		run.Report("%s: stopping PostgreSQL", m.Name)
@@ -599,6 +633,9 @@ func haltReplicas(ctx context.Context, n *node.Node, run *ops.Run, op operation)
 	switch {
 	case err != nil:
 		return err
+	case op.Rescue != nil && l.Serving() != "":
+		return cluster.Errorf(cluster.CodeConflict, "%s has become the primary: see pgha status", l.Serving())
+	case op.Rescue != nil:
 	case l.Record.Owner != op.Node:
 		return cluster.Errorf(cluster.CodeConflict, "%s is no longer the primary: repeat the command", op.Node)
 	case l.Serving() == "" && op.Target == Target{}:
@@ -618,6 +655,8 @@ func (m *Manager) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, mem
 	op.Stopped, op.StoppedTimeline = halted.At, halted.Timeline
 	op.SegmentSize, op.CleanShutdown = halted.SegmentSize, halted.Clean
 	switch {
+	case op.Rescue != nil:
+		run.Report("%s: restoring from the repository", member.Name)
 	case op.Discard:
 		run.Report("%s: archiving the remaining WAL", member.Name)
 	case op.FromRepo:
@@ -658,6 +697,11 @@ func (m *Manager) abort(ctx context.Context, n *node.Node, run *ops.Run, nodeRem
 	state = state.afterAbort()
 	if err := m.saveState(ctx, state, rev, extraOps...); err != nil {
 		return err
+	}
+	if op.Rescue != nil { // no primary will return
+		n.Event(api.EventRecovery, "", run.Actor(), "%s was cancelled", op)
+		run.IfAborted("the restore has changed nothing")
+		return nil
 	}
 	run.Report("rolling back: PostgreSQL restarts with its data unchanged")
 	n.Event(api.EventRecovery, "", run.Actor(), "%s was cancelled: PostgreSQL resumes with its data unchanged", op)
@@ -714,6 +758,10 @@ func (m *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, op ope
 		if other.Role != cluster.RoleData || other.Name == primary.Name {
 			continue
 		}
+		if !op.willFollow(ctx, n, other) {
+			run.Report("%s does not replicate yet: see pgha status", other.Name)
+			continue
+		}
 		waitCtx, cancel := context.WithTimeoutCause(ctx, replicaFollowTimeout, fmt.Errorf("not within %s", replicaFollowTimeout))
 		err := ops.Yielding(ctx, run, func() error {
 			return switchover.WaitFollowing(waitCtx, n, run, n.World().Settings.Async, other.Name, primary.Name)
@@ -730,7 +778,7 @@ func (m *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, op ope
 	if backupsEnabled(n) {
 		run.Report("a full backup follows automatically")
 	}
-	if op.Discard {
+	if op.Discard || op.WasEmpty {
 		out.Aside, out.Until = "", time.Time{}
 		return out, nil
 	}

@@ -3,6 +3,7 @@ package restore
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"pgha/api"
 	"pgha/internal/node"
@@ -14,7 +15,7 @@ func decideInterrupted(req request, id string) step {
 	switch {
 	case req.Current == nil || req.Current.ID != id:
 		return stepDone
-	case req.paused || req.nodeRemoved || len(req.unreachable) > 0:
+	case req.paused || req.nodeRemoved || slices.ContainsFunc(req.unreachable, req.Current.needs):
 		return ""
 	case req.Current.Phase == phaseStopReplicas: // the primary may have served for days since the operator agreed to lose commits
 		return stepAbort
@@ -30,19 +31,19 @@ func (m *Manager) unfinished(*node.None) *ops.Unfinished {
 	}
 	work := &ops.Unfinished{Delay: ops.OperatorDelay}
 	if !w.View.Paused {
-		work.Run = func(ctx context.Context, run *ops.Run) (any, error) { return m.resume(ctx, run, state.Current.ID) }
+		work.Run = func(ctx context.Context, run *ops.Run) (any, error) { return m.resume(ctx, run, *state.Current) }
 	}
 	return work
 }
 
 // resume takes the step of decideInterrupted.
-func (m *Manager) resume(ctx context.Context, run *ops.Run, id string) (none api.Restored, err error) {
-	run.NeedsNodes(m.n.DataNodes()...)
+func (m *Manager) resume(ctx context.Context, run *ops.Run, op operation) (none api.Restored, err error) {
+	op.declare(m.n, run)
 	var req request
 	if _, err := m.observe(ctx, m.n, &req); err != nil {
 		return none, errors.Join(ops.ErrNotReady, err)
 	}
-	switch decideInterrupted(req, id) {
+	switch decideInterrupted(req, op.ID) {
 	case stepDone:
 		return none, errors.New("the restore was ended by another command: see pgha events")
 	case stepAbort:

@@ -99,7 +99,7 @@ func (c candidate) linkedDirs(ctx context.Context, e Engine, data string) ([]lin
 	}
 	var out []linkedDir
 	for _, p := range dirs {
-		if p.link == walDir {
+		if p.link == walDir && !isMissing(p.baseDir()) { // without its directory, the WAL goes into the data directory
 			out = append(out, p)
 		}
 	}
@@ -285,6 +285,13 @@ func (m *Manager) planReplacement(ctx context.Context, t target) (recoveryPlan, 
 	if err != nil {
 		return plan, err
 	}
+	switch {
+	case m.hasDatabase():
+	case slices.ContainsFunc(dirs, linkedDir.isTablespace):
+		return plan, nil // each disk's share of the backup is unknown
+	case isEmptyData(data): // the only copy may use the room that a second one must leave
+		return plan, m.admitScratch(plan.first().Size, diskuse.Low)
+	}
 	space, err := spaceByDisk(data, plan.first().Size)
 	if err != nil {
 		return plan, err
@@ -327,7 +334,7 @@ func spaceByDisk(data string, size int64) (map[string]*diskSpace, error) {
 		return nil, err
 	}
 	for _, p := range dirs {
-		if p.link == walDir {
+		if p.link == walDir || isMissing(p.path) {
 			continue
 		}
 		disk, err := diskOf(p.path)

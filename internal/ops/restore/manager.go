@@ -14,6 +14,7 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
 	"pgha/internal/ops"
+	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgtool"
 )
 
@@ -27,6 +28,8 @@ type Host struct {
 	Engine func() Engine
 	// FormerEngines returns clients of the repositories that no longer receive WAL, newest first.
 	FormerEngines func() []Engine
+	// OwnRepository returns the repository that this node reads without another node, or nil if there is none.
+	OwnRepository func(context.Context) (e *pgbackrest.Runner, local bool, err error)
 	// OwnsGate reports whether clients write to this node.
 	OwnsGate func() bool
 }
@@ -178,15 +181,17 @@ func (m *Manager) engine() (Engine, error) {
 	return nil, cluster.Errorf(cluster.CodeConflict, "backups are off on %s", m.n.Config.Name)
 }
 
-func (m *Manager) segmentSize(ctx context.Context) (uint64, error) {
+// segmentSize returns 0 if only the repository knows the size.
+func (m *Manager) segmentSize(ctx context.Context) uint64 {
 	if c := m.state.Cached(); c != nil && c.Current != nil && c.Current.SegmentSize > 0 {
-		return c.Current.SegmentSize, nil // an overwrite may be in progress
+		return c.Current.SegmentSize // an overwrite may be in progress
 	}
-	control, err := m.readControl(ctx)
-	return control.SegmentSize, err
+	control, _ := m.readControl(ctx) // zero after an error
+	return control.SegmentSize
 }
 
 // readControl reads pg_control of this node's data directory. A damaged file must not block the restore that replaces it.
+// The result is zero if neither that file nor WAL is left.
 func (m *Manager) readControl(ctx context.Context) (pgtool.Control, error) {
 	dir := m.n.Config.Postgres.DataDir
 	control, err := m.workspace(besideName).tools().ReadControl(ctx, dir)
@@ -194,8 +199,11 @@ func (m *Manager) readControl(ctx context.Context) (pgtool.Control, error) {
 		return control, err
 	}
 	if inferred := inferControl(dir); inferred.Timeline != 0 {
-		m.n.Log.Warn("pg_control is unreadable, so the restore takes the timeline from the WAL", "err", err)
+		m.n.Log.Debug("pg_control is unreadable, so the restore takes the timeline from the WAL", "err", err)
 		return inferred, nil
+	}
+	if !m.hasDatabase() {
+		return pgtool.Control{}, nil
 	}
 	return control, err
 }

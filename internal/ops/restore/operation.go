@@ -44,6 +44,11 @@ type operation struct {
 	Target   Target `json:"target,omitzero"`
 	// Discard overwrites the data instead of moving it aside.
 	Discard bool `json:"discard,omitempty"`
+	// Rescue is set if no node in service had usable data. The restored timeline then lies above ReservedTimeline.
+	Rescue           *Rescue `json:"rescue,omitempty"`
+	ReservedTimeline uint32  `json:"reserved_timeline,omitempty"`
+	// WasEmpty means that Node had no data to keep.
+	WasEmpty bool `json:"was_empty,omitempty"`
 	// Stopped is when the database was stopped, on timeline StoppedTimeline.
 	Stopped         time.Time `json:"stopped,omitzero"`
 	StoppedTimeline uint32    `json:"from,omitempty"`
@@ -139,6 +144,7 @@ type request struct {
 	nodeRemoved bool // the restoring node is no longer a member
 	// members is set only if a node is unreachable.
 	members []api.MemberStatus
+	outage  Outage
 }
 
 // decideStep chooses the action for a request. An operation, even if interrupted, must be completed or aborted before the next begins.
@@ -170,12 +176,17 @@ func decideStep(req request) (step, error) {
 		return "", cluster.Errorf(cluster.CodeConflict, "there is no restore to undo: this cluster was never restored in place")
 	case req.undo && last.Undo:
 		return stepDone, nil
+	case req.isRescue():
+		return stepBegin, nil
+	case req.leader == "" && !req.undo && req.to == target{}:
+		_, err := DecideRescue(req.outage)
+		return "", err
 	case len(req.unreachable) > 0:
 		return "", cluster.Errorf(cluster.CodeUnavailable, "%s does not answer, and must not return later with its newer data: "+
 			"start it, or %s",
 			req.unreachable[0], health.RemoveCommand(req.members, req.unreachable[0]))
-	case req.leader == "" && !req.undo && (req.gateOwner == "" || req.to == target{}):
-		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary now, and the last commits may be only on the former primary's disk: see pgha status, or restore to a specific time")
+	case req.leader == "" && !req.undo && req.gateOwner == "":
+		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary now, and the last one is unknown: see pgha status")
 	}
 	return stepBegin, nil
 }

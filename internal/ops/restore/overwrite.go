@@ -25,10 +25,11 @@ func (op operation) isOverwriting() bool { return op.Discard && op.Phase == phas
 // checkOverwrite checks, while the data is still intact, that the archived WAL reaches the recovery target.
 func (m *Manager) checkOverwrite(ctx context.Context, op operation, control pgtool.Control) error {
 	plan, err := m.planOverwrite(ctx, op.Target.target())
-	if err != nil {
+	if err != nil || control.Timeline == 0 { // without WAL, no commit can be overwritten
 		return err
 	}
-	if control.State != cleanShutdown && plan.to.at.After(plan.last.at.Add(time.Second)) {
+	passesArchive := plan.to.at.After(plan.last.at.Add(time.Second)) || plan.to.archiveEnd && m.hasDatabase()
+	if control.State != cleanShutdown && passesArchive {
 		return cluster.Errorf(cluster.CodeConflict,
 			"the last WAL was archived at %s, and later commits are only in the data that --discard would overwrite: choose an earlier time",
 			formatTime(plan.last.at))
@@ -94,7 +95,7 @@ func (m *Manager) planOverwrite(ctx context.Context, t target) (plan recoveryPla
 // checkTablespacesInBackup refuses a tablespace that the backup lacks, which would leave a mix of current and restored data.
 func checkTablespacesInBackup(currentDirs, backupDirs []linkedDir) error {
 	for _, p := range currentDirs {
-		if !slices.ContainsFunc(backupDirs, func(t linkedDir) bool { return t.link == p.link }) {
+		if p.isTablespace() && !slices.ContainsFunc(backupDirs, func(t linkedDir) bool { return t.link == p.link }) {
 			return cluster.Errorf(cluster.CodeConflict,
 				"the tablespace in %s was created after the backup and cannot be restored from it: run pgha backup now, "+
 					"and choose a time after that backup", p.path)
@@ -114,9 +115,12 @@ func (w Workspace) overwriteRecovery(plan recoveryPlan, hooks progressHooks) *re
 			return err
 		}
 		for _, dir := range append(currentDirs, linkedDir{path: w.dataDir()}) {
-			if err := w.chownTree(dir.path); err != nil {
+			if err := w.chownTree(dir.path); err != nil && !isMissing(dir.path) {
 				return err
 			}
+		}
+		if err := w.allowDelta(); err != nil {
+			return err
 		}
 		backupDirs, err := c.linkedDirs(ctx, plan.engine, w.dataDir())
 		for _, dir := range backupDirs {

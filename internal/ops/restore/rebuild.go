@@ -95,6 +95,9 @@ func (m *Manager) rebuild(ctx context.Context, _ node.None) (out Result, err err
 	if err != nil {
 		return out, err
 	}
+	if err := m.host.CheckMounted(); err != nil { // the host may have rebooted since the plan
+		return out, err
+	}
 	ctx, release, err := m.beginJob(ctx, op.String())
 	if err != nil {
 		return out, err
@@ -144,7 +147,12 @@ func (m *Manager) archiveRemainingWAL(ctx context.Context, op operation) (contro
 	if err != nil {
 		return control, err
 	}
-	return control, pushPendingWAL(ctx, e, m.n.Config.Postgres.DataDir)
+	err = pushPendingWAL(ctx, e, m.n.Config.Postgres.DataDir)
+	if err != nil && (!m.hasDatabase() || op.Rescue != nil && !op.Discard) { // the plan has promised only the archived WAL
+		m.n.Log.Warn("cannot archive the WAL of the unusable data", "err", err)
+		return control, nil
+	}
+	return control, err
 }
 
 // resumeFormer makes the data that a restore moved aside ready to serve again.
@@ -223,8 +231,11 @@ func archivedEnd(control pgtool.Control) (uint64, error) {
 
 // checkLastWALArchived refuses a restore to the latest state if the repository lacks the stopped primary's last WAL file.
 func checkLastWALArchived(plan recoveryPlan, control pgtool.Control) error {
+	if plan.to != (target{}) {
+		return nil
+	}
 	end, err := archivedEnd(control)
-	if c := plan.first(); plan.to == (target{}) && (c.timeline != control.Timeline || c.walEnd+2*control.SegmentSize < end) {
+	if c := plan.first(); c.timeline != control.Timeline || c.walEnd+2*control.SegmentSize < end {
 		return errNotArchived(errors.New("the repository lacks the last WAL file"))
 	}
 	return err

@@ -163,10 +163,18 @@ func (m *Manager) handleHalt(ctx context.Context, _ node.None) (out HaltResult, 
 	if err := m.halt(stopCtx); err != nil {
 		return out, err
 	}
+	if isEmptyData(m.n.Config.Postgres.DataDir) && m.host.CheckMounted() == nil {
+		if err := m.makeDataDir(); err != nil {
+			return out, err
+		}
+	}
 	if state.Current.Node != m.n.Config.Name { // its data may be an incomplete copy
 		return out, nil
 	}
 	control, err := m.readControl(ctx)
+	if control.Timeline == 0 || state.Current.Rescue != nil && !m.hasDatabase() {
+		control = pgtool.Control{Timeline: m.archivedTimeline(ctx)}
+	}
 	out = HaltResult{m.now().UTC(), control.Timeline, control.SegmentSize, control.State == cleanShutdown}
 	return out, err
 }

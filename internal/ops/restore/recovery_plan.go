@@ -15,14 +15,16 @@ import (
 // pendingWALTimeout bounds the wait for WAL that the primary has and the repository still lacks.
 const pendingWALTimeout = 30 * time.Second
 
-// planRecovery plans a recovery from the current repositories, or else from a former repository.
-func (m *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan, err error) {
+func (m *Manager) newSelector(ctx context.Context) selector {
 	s := selector{major: m.n.Config.PGMajor(), config: m.n.Paths.BackupConf(), clock: m.n.Clock()}
 	s.majorChanged = age.Credible(m.n.World().MajorChangedAt, m.now())
-	s.segmentSize, err = m.segmentSize(ctx)
-	if err != nil {
-		return plan, err
-	}
+	s.segmentSize = m.segmentSize(ctx)
+	return s
+}
+
+// planRecovery plans a recovery from the current repositories, or else from a former repository.
+func (m *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan, err error) {
+	s := m.newSelector(ctx)
 	if t.point != "" {
 		point := m.findPoint(ctx, t.point)
 		s.pointTime, s.pointPosition = point.At, point.Position

@@ -136,7 +136,7 @@ func (w Workspace) restoreScratch(ctx context.Context, plan recoveryPlan, readOn
 
 // recreate deletes an earlier attempt and creates empty directories.
 func (w Workspace) recreate(ctx context.Context, dirs ...string) error {
-	err := w.Clear(ctx)
+	err := cmp.Or(w.Clear(ctx), w.makeParents())
 	for i := 0; err == nil && i < len(dirs); i++ {
 		err = w.mkdir(dirs[i])
 	}

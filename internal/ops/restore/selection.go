@@ -16,6 +16,7 @@ import (
 
 // selector chooses the backups and the timeline for every kind of restore.
 type selector struct {
+	// segmentSize is 0 if the backups must tell it.
 	segmentSize uint64
 	// major is the only version of PostgreSQL whose backups can be used; 0: any.
 	major        int
@@ -84,7 +85,7 @@ type archive struct {
 
 // plan lists the repositories and chooses the candidates for a target, or refuses it with the reason.
 func (s selector) plan(ctx context.Context, e Engine, t target) (recoveryPlan, error) {
-	p := recoveryPlan{engine: e, to: t, pointTime: s.pointTime, segmentSize: s.segmentSize, clock: s.clock, misdatedBy: s.misdatedBy}
+	p := recoveryPlan{engine: e, to: t, pointTime: s.pointTime, clock: s.clock, misdatedBy: s.misdatedBy}
 	info, err := e.Info(ctx)
 	if err != nil {
 		return p, err
@@ -98,6 +99,8 @@ func (s selector) plan(ctx context.Context, e Engine, t target) (recoveryPlan, e
 			return p, cluster.Errorf(cluster.CodeBadRequest, "the repository has no usable backup in the archive %s: check the position", name)
 		}
 	}
+	s.segmentSize = cmp.Or(s.segmentSize, pgbackrest.SegmentSize(info.Backups))
+	p.segmentSize = s.segmentSize
 	archives, unreadable := s.list(ctx, e, info, at)
 	var refusal error
 	for _, a := range archives {
@@ -184,6 +187,12 @@ func (s selector) addCandidates(p *recoveryPlan, a *archive, at time.Time) error
 			return err
 		}
 		backups, err := decideBaseBackups(p.to, k.until(at))
+		if err != nil && p.to.archiveEnd && !a.closed {
+			if c, found := a.candidateBeforeGap(k.backups, h.timeline, s.segmentSize); found {
+				p.candidates = append(p.candidates, c)
+				continue
+			}
+		}
 		if err != nil {
 			return err
 		}

@@ -40,11 +40,13 @@ type Target struct {
 	// Timeline is replayed to its end; 0 selects the timeline that was active at the target.
 	Timeline uint32   `json:"timeline,omitempty"`
 	Position Position `json:"position,omitzero"`
+	// ArchiveEnd is set only in a rescue, in which no node of version 0.5.0 takes part.
+	ArchiveEnd bool `json:"archive_end,omitzero"`
 }
 
-func (t Target) target() target { return target{t.At, t.Point, t.Timeline, t.Position} }
+func (t Target) target() target { return target{t.At, t.Point, t.Timeline, t.Position, t.ArchiveEnd} }
 
-func (t target) wire() Target { return Target{t.at, t.point, t.timeline, t.position} }
+func (t target) wire() Target { return Target{t.at, t.point, t.timeline, t.position, t.archiveEnd} }
 
 // InspectRequest asks for a node's [SideStatus] and, if To is set, whether that target is reachable.
 type InspectRequest struct {

@@ -37,6 +37,9 @@ func (m *Manager) swap(ctx context.Context, _ node.None) (out Result, err error)
 	if err != nil {
 		return out, err
 	}
+	if op.WasEmpty {
+		_ = fsx.Remove(former) // removes only an empty directory
+	}
 	if former != aside {
 		if err := moveDir(former, aside); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return out, err

@@ -21,6 +21,8 @@ type target struct {
 	// timeline is replayed to its end; 0 selects the timeline that was active at the target.
 	timeline uint32
 	position Position
+	// archiveEnd is the newest state that the archive reaches. Unlike the latest state, it may lack commits.
+	archiveEnd bool
 }
 
 // timeLayout formats times so that they are also valid input.

@@ -33,7 +33,7 @@ func (m *Manager) highestTimeline(ctx context.Context) (highest uint32) {
 			highest = max(highest, t.From, t.To)
 		}
 		if c.Current != nil {
-			highest = max(highest, c.Current.StoppedTimeline)
+			highest = max(highest, c.Current.StoppedTimeline, c.Current.ReservedTimeline)
 		}
 	}
 	data := m.n.Config.Postgres.DataDir

@@ -1,0 +1,45 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"pgha/internal/pg/pgbackrest"
+)
+
+// ownSuffix ends the name of the configuration file of [Manager.OwnRepository].
+const ownSuffix = ".own"
+
+// OwnRepository opens the repository that this node reads without another node, or returns nil if there is none. It uses the
+// settings on disk and a configuration file of its own, because a node that is out of service does not reconcile.
+func (m *Manager) OwnRepository(ctx context.Context) (_ *pgbackrest.Runner, local bool, err error) {
+	v, _ := m.settings.get()
+	local = v.Settings.Store == ""
+	if !v.On || local && v.repoNumber(m.n.Config.Name) == 0 {
+		return nil, false, nil
+	}
+	if v.Secrets.Key.IsIdentity() && m.cachedSAS(v.sasScope()).isDue(time.Now()) {
+		_ = m.renewSAS(ctx, v.sasScope()) // logs a failure; the previous SAS may still be valid
+	}
+	r := m.runner(m.n.Paths.BackupConf() + ownSuffix)
+	repo, err := m.writeConfig(r.Config, v, func(c *pgbackrest.Config) {
+		c.Repos = slices.DeleteFunc(c.Repos, func(r pgbackrest.Repo) bool { return r.Host != "" })
+		c.Repos[0].Full = false
+	})
+	if err != nil || local {
+		return &r, local, err
+	}
+	if err := r.Ping(ctx, repo); err != nil {
+		return nil, false, err
+	}
+	if dir, ok := m.repoDir(); ok { // pgBackRest takes a share that is not mounted for an empty repository
+		if _, err := os.Stat(filepath.Join(dir, m.n.State.ClusterID)); os.IsNotExist(err) {
+			return nil, false, fmt.Errorf("%s lacks this cluster's directory: mount the backup repository there", dir)
+		}
+	}
+	return &r, false, nil
+}

@@ -1,0 +1,106 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/schedule"
+	"pgha/internal/model/cluster"
+	"pgha/internal/ops/switchover"
+)
+
+const (
+	repositoryInterval = 10 * time.Second
+	// The first read waits for shortOutage, or for ordinaryOutage on a node that a failover may be about to promote.
+	shortOutage    = 3 * time.Second
+	ordinaryOutage = 15 * time.Second
+)
+
+// repositoryWatch fills [api.Report.Repository] while the cluster has no primary. It needs neither etcd nor a data directory.
+type repositoryWatch struct {
+	m     *Manager
+	since time.Time // the start of the outage
+	seen  atomic.Pointer[api.Repository]
+}
+
+func (w *repositoryWatch) job() schedule.Job {
+	return schedule.Job{
+		Name: "read the repository during an outage", Every: repositoryInterval, While: w.lacksPrimary, Run: w.read,
+		Sooner: func() time.Duration {
+			if w.seen.Load() == nil {
+				return time.Second
+			}
+			return 0
+		},
+		Stop: func() {
+			w.since = time.Time{}
+			w.seen.Store(nil)
+		},
+	}
+}
+
+func (w *repositoryWatch) lacksPrimary() bool {
+	if w.m.host.OwnsGate() {
+		return false
+	}
+	for _, r := range w.m.n.Peers.RecentReports() {
+		if switchover.AcceptsWrites(r) {
+			return false
+		}
+	}
+	return true
+}
+
+func (w *repositoryWatch) read(ctx context.Context) error {
+	if w.since.IsZero() {
+		w.since = time.Now()
+	}
+	delay := shortOutage
+	if w.m.n.World().ViewFresh && w.m.hasDatabase() {
+		delay = ordinaryOutage
+	}
+	if time.Since(w.since) < delay {
+		return nil
+	}
+	e, local, err := w.m.host.OwnRepository(ctx)
+	seen := api.Repository{State: api.RepositoryEmpty}
+	switch {
+	case err != nil:
+		seen = api.Repository{State: api.RepositoryUnreachable, Problem: asRefusal(err).Error()}
+	case e != nil:
+		seen = describeRepository(w.m.newSelector(ctx).plan(ctx, e, target{archiveEnd: true}))
+	}
+	seen.Local = local
+	w.seen.Store(&seen)
+	return nil
+}
+
+func (w *repositoryWatch) report(r *api.Report) {
+	if seen := w.seen.Load(); seen != nil && w.lacksPrimary() { // a slow read delays the job's stop
+		r.Repository = *seen
+	}
+}
+
+// describeRepository reports the plan of a rescue, so that a repository counts as restorable only if the restore accepts it.
+func describeRepository(plan recoveryPlan, err error) api.Repository {
+	switch {
+	case errors.As(err, new(*cluster.Error)):
+		return api.Repository{State: api.RepositoryEmpty}
+	case err != nil:
+		return api.Repository{State: api.RepositoryUnreachable, Problem: asRefusal(err).Error()}
+	}
+	last := plan.lastReached()
+	out := api.Repository{
+		State: api.RepositoryRestorable, From: restorableFrom(plan.first().Backup), LastWAL: last.file.String(), Until: last.at,
+		Timeline: int(last.file.Timeline), LSN: (segmentNumber(last.file, plan.segmentSize) + 1) * plan.segmentSize,
+	}
+	for _, c := range plan.candidates {
+		if from := restorableFrom(c.Backup); from.Before(out.From) {
+			out.From = from
+		}
+	}
+	return out
+}
