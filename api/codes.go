@@ -22,6 +22,9 @@ const (
 	CodeClockWrong          Code = "clock_wrong"
 	CodeClockDisputed       Code = "clock_disputed"
 	CodePostgresStopped     Code = "postgres_stopped"
+	CodeDataMissing         Code = "data_missing"
+	CodeDiskUnmounted       Code = "disk_unmounted"
+	CodeEtcdDataLost        Code = "etcd_data_lost"
 	CodeReplicaDiverged     Code = "replica_diverged"
 	CodeReplicaNotStreaming Code = "replica_not_streaming"
 	CodeReplicaNotInSync    Code = "replica_not_in_sync"
@@ -226,6 +229,9 @@ var clusterCodes = []CodeInfo{
 	critical(CodeClockWrong, "the node's [clock](runbooks/wrong-clock.md) is more than a minute from the majority's").check("clock-offset"),
 	critical(CodeClockDisputed, "clocks are more than a minute apart, and none has a majority").check("clock-offset"),
 	critical(CodePostgresStopped, "PostgreSQL does not run on the node").restart().alerts("PghaPostgresDown"),
+	critical(CodeDataMissing, "the node's data directory holds no database, and no copy is under way").alerts("PghaPostgresDown"),
+	critical(CodeDiskUnmounted, "the disk that held the node's data is not mounted").alerts("PghaPostgresDown"),
+	critical(CodeEtcdDataLost, "the data of the node's etcd member is missing or damaged"),
 	critical(CodeReplicaDiverged, "the replica cannot follow the primary and needs a new copy").alerts("PghaReplicaNotStreaming", "PghaPostgresDown"),
 	warning(CodeReplicaNotStreaming, "the replica receives no WAL; the message has its last error").restart().alerts("PghaReplicaNotStreaming"),
 	warning(CodeReplicaNotInSync, "no replica is synchronous yet").restart().alerts("PghaPromiseBroken"),

@@ -77,9 +77,11 @@ func (c Conditions) Has(code Code) bool { return len(c.With(code)) > 0 }
 // Lines renders the conditions for the fields to_do and problems. A shared line appears once.
 func (c Conditions) Lines() (lines []string) {
 	for _, condition := range c {
-		lines = append(lines, condition.String())
+		if line := condition.String(); !slices.Contains(lines, line) {
+			lines = append(lines, line)
+		}
 	}
-	return slices.Compact(lines)
+	return lines
 }
 
 // Merged returns one condition per key, with the messages of all and the highest severity. The result is never nil.

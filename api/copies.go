@@ -26,6 +26,9 @@ type DataDir struct {
 	Blocked bool `json:"blocked,omitempty"`
 }
 
+// IsAbsent reports whether the database is known not to be there.
+func (d DataDir) IsAbsent() bool { return d.State == DataDirMissing || d.State == DataDirUnmounted }
+
 // RepositoryState says whether a node can restore from its backup repository. It is empty until the node has looked.
 type RepositoryState string
 

@@ -38,6 +38,20 @@ type DataState struct {
 // IsDamaged reports whether any damage is known.
 func (d DataState) IsDamaged() bool { return d.Reported != "" || len(d.Damage) > 0 }
 
+// NeedsCopy reports whether a node may have damage that no REINDEX repairs.
+func (d DataState) NeedsCopy() bool {
+	// PostgreSQL keeps the changed pages of a missing file even after its index is dropped, and every checkpoint fails on them.
+	outlastsReindex := func(f datacheck.Finding) bool {
+		return f.Kind != datacheck.KindIndex || f.Fault == datacheck.MissingFile
+	}
+	return !d.IsFullyNamed() || slices.ContainsFunc(d.Damage, outlastsReindex)
+}
+
+// IsFullyNamed reports whether the findings list all known damage.
+func (d DataState) IsFullyNamed() bool {
+	return d.Reported == "" && len(d.Damage) < datacheck.MaxFindings
+}
+
 // MayTaint reports whether a backup that ended at this time may have copied the node's damage without noticing it.
 func (d DataState) MayTaint(ended time.Time) bool {
 	isSilent := slices.ContainsFunc(d.Damage, datacheck.Finding.IsLoss) || d.NoChecksums && d.IsDamaged()

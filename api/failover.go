@@ -47,7 +47,7 @@ func (c Candidate) String() string {
 type FailoverPlan struct {
 	Promotes   Candidate   `json:"promotes"`
 	Candidates []Candidate `json:"candidates"` // the best first
-	// Alternative names a node that has commits which Promotes lacks, and the way to promote it.
+	// Alternative names a node that has commits which Promotes lacks.
 	Alternative string `json:"alternative,omitempty"`
 }
 

@@ -1,5 +1,10 @@
 package api
 
+import (
+	"slices"
+	"strings"
+)
+
 // StepAction names the kind of a [NextStep].
 type StepAction string
 
@@ -20,6 +25,8 @@ const (
 	// StepProvideHost needs a new or reset host. Command, on Node, prints the command for that host. Without a Node, Command itself
 	// runs on that host.
 	StepProvideHost StepAction = "provide_host"
+	// StepChooseBackup means that every copy is damaged, and the operator decides what to restore.
+	StepChooseBackup StepAction = "choose_backup"
 	// StepProvideData means that pgha knows no copy of the data.
 	StepProvideData StepAction = "provide_data"
 )
@@ -35,9 +42,30 @@ type NextStep struct {
 	IfLost []string `json:"if_lost,omitempty"`
 	// Loses describes the acknowledged commits that the step may lose. It is empty if there are none.
 	Loses string `json:"loses,omitempty"`
-	// Text says all of this in one line, with the cause.
+	// Text says all of this in one line. Several steps may share it.
 	Text string `json:"text"`
 }
 
 // NextSteps are alternatives, the one that loses least first. Take the first one that is possible, then read the status again.
 type NextSteps []NextStep
+
+// On returns the steps for one node.
+func (s NextSteps) On(node string) NextSteps {
+	return slices.DeleteFunc(slices.Clone(s), func(step NextStep) bool { return step.Node != node })
+}
+
+// Lines returns the texts. A shared one appears once.
+func (s NextSteps) Lines() (lines []string) {
+	for _, step := range s {
+		lines = append(lines, step.Text)
+	}
+	return slices.Compact(lines)
+}
+
+// String returns the texts as one remedy.
+func (s NextSteps) String() string { return strings.Join(s.Lines(), "; ") }
+
+// LossCodes returns the codes for what a node that answers has lost. They are causes, and precede their consequences.
+func LossCodes() []Code {
+	return []Code{CodeDataMissing, CodeDiskUnmounted, CodeEtcdDataLost, CodeDiskRolledBack}
+}

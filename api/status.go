@@ -205,6 +205,16 @@ type MemberStatus struct {
 	Claims []Claim `json:"claims,omitempty"`
 	// Data has the last verification and the known damage of a data node, also while the node is down.
 	Data DataState `json:"data,omitzero"`
+	// OutOfService, DataDir, Repository and Recovery are those of the member's [Report].
+	OutOfService Code           `json:"out_of_service,omitempty"`
+	DataDir      DataDir        `json:"data_dir,omitzero"`
+	Repository   Repository     `json:"repository,omitzero"`
+	Recovery     RecoverySource `json:"recovery,omitzero"`
+}
+
+// DescribeStopped says that the member's PostgreSQL does not run.
+func (m MemberStatus) DescribeStopped() string {
+	return "PostgreSQL is not running on " + m.Name + Paren(m.State)
 }
 
 // Voter reports whether the member is an etcd voter.

@@ -160,5 +160,5 @@ func classifyFatal(msg string, fields []zapcore.Field) error {
 	}
 }
 
-// adviceRejoin is the remedy for a member with unusable data.
-const adviceRejoin = "reset this host (pgha reset --force) and join it to the cluster again"
+// adviceRejoin is the remedy for a member with unusable data. It names no reset, because the host may have the last copy of the database.
+const adviceRejoin = "pgha status shows how to join it to the cluster again"

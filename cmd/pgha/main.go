@@ -85,14 +85,19 @@ func errorText(err error, paths config.Paths) string {
 // jsonError is the --json output of a failed command.
 type jsonError struct {
 	Error cluster.Error `json:"error"`
+	Next  api.NextSteps `json:"next_steps,omitempty"`
 }
 
 // newJSONError converts err, preserving the code of a cluster.Error.
 func newJSONError(err error) jsonError {
+	out := jsonError{Error: cluster.Error{Code: "failed", Message: err.Error()}}
 	if clusterErr, ok := errors.AsType[*cluster.Error](err); ok {
-		return jsonError{cluster.Error{Code: clusterErr.Code, Message: err.Error()}}
+		out.Error.Code = clusterErr.Code
 	}
-	return jsonError{cluster.Error{Code: "failed", Message: err.Error()}}
+	if advised, ok := errors.AsType[advisedError](err); ok {
+		out.Next = advised.next
+	}
+	return out
 }
 
 // hasFlag reports whether args set a Boolean flag. It works even if the command failed before parsing its flags.
@@ -125,15 +130,16 @@ func newApp() *cli.App {
 			configCommand(), tokenCommand(), psqlCommand(), logsCommand(), reportCommand(),
 			certCommand(), runCommand(), resetCommand(), memberCommand(), leaveCommand(), demoCommand(),
 			versionCommand(), completionCommand(), eventsCommand(), rotateCommand(),
-			switchoverCommand(), failoverCommand(), drillCommand(),
+			switchoverCommand(), withNextStep(failoverCommand()), drillCommand(),
 			pauseCommand(api.OpPause, "switch automatic failover off, until pgha resume"),
 			pauseCommand(api.OpResume, "switch automatic failover on again"),
-			maintenanceCommand(), upgradeCommand(), recoverCommand(), siteCommand(), snapshotCommand(),
-			restartCommand(), rebootCommand(), updatesCommand(), reloadCommand(), hostTaskCommand(), reinitCommand(), collationCommand(),
+			maintenanceCommand(), upgradeCommand(), withNextStep(recoverCommand()), siteCommand(), withNextStep(snapshotCommand()),
+			restartCommand(), rebootCommand(), updatesCommand(), reloadCommand(), hostTaskCommand(),
+			withNextStep(reinitCommand()), collationCommand(),
 			dbCommand(), userCommand(), importCommand(), hardenCommand(), firewallCommand(),
 			notifyCommand(),
 			adminPasswordCommand(), scrapeTokenCommand(), pageCommand(), monitoringCommand(), backupCommand(),
-			restoreCommand(), backupChannelCommand(), heartbeatCommand(), operationCommand(),
+			withNextStep(restoreCommand()), backupChannelCommand(), heartbeatCommand(), operationCommand(),
 		},
 		Action: func(c *cli.Context) error {
 			switch {

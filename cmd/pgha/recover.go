@@ -106,7 +106,7 @@ func runRecovery(c *cli.Context, op api.Op[api.RecoverRequest, api.RecoverResult
 		plan.Snapshot.File = originalPath
 	}
 	if plan.Refusal != "" {
-		return errors.New(plan.Refusal)
+		return refusal(plan.Refusal)
 	}
 	if err := confirm(canSkipPrompt(c), plan.Plan().String()+"Continue?"); err != nil {
 		return err

@@ -2,7 +2,6 @@ package node
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"pgha/api"
@@ -29,7 +28,7 @@ func AnalyzeLoss(commits gate.Commits, members []api.MemberStatus) LossAnalysis 
 }
 
 func isRunningDataNode(m api.MemberStatus) bool {
-	return m.Role == cluster.RoleData && m.Reachable && m.Postgres != "" && m.Astray == ""
+	return m.Role == cluster.RoleData && m.Reachable && m.Postgres != "" && m.Astray == "" && !m.DataDir.IsAbsent()
 }
 
 // Loss returns what the promotion of the named node would lose.
@@ -48,7 +47,7 @@ func (a LossAnalysis) Best() (api.MemberStatus, bool) {
 		return api.MemberStatus{}, false
 	}
 	return slices.MaxFunc(running, func(x, y api.MemberStatus) int {
-		return cmp.Or(a.compareData(x, y), compareBools(x.Unfit("") == "", y.Unfit("") == ""))
+		return cmp.Or(a.compareData(x, y), CompareBools(x.Unfit("") == "", y.Unfit("") == ""))
 	}), true
 }
 
@@ -56,12 +55,13 @@ func (a LossAnalysis) Best() (api.MemberStatus, bool) {
 func (a LossAnalysis) compareData(x, y api.MemberStatus) int {
 	xComplete, yComplete := a.Loss(x.Name) == gate.LossNone, a.Loss(y.Name) == gate.LossNone
 	if xComplete || yComplete {
-		return compareBools(xComplete, yComplete)
+		return CompareBools(xComplete, yComplete)
 	}
-	return cmp.Or(compareBools(!x.LacksCommits, !y.LacksCommits), cmp.Compare(x.Timeline, y.Timeline), cmp.Compare(x.LSN, y.LSN))
+	return cmp.Or(CompareBools(!x.LacksCommits, !y.LacksCommits), cmp.Compare(x.Timeline, y.Timeline), cmp.Compare(x.LSN, y.LSN))
 }
 
-func compareBools(x, y bool) int {
+// CompareBools orders false before true.
+func CompareBools(x, y bool) int {
 	switch {
 	case x == y:
 		return 0
@@ -71,8 +71,7 @@ func compareBools(x, y bool) int {
 	return -1
 }
 
-// Alternative names the node that has commits which the promotion of loser would lose, and the way to promote that node. It returns
-// "" if no node that answers has any. pgha advises --allow-data-loss only then.
+// Alternative names the node that has commits which the promotion of loser would lose. It returns "" if no node that answers has any.
 func (a LossAnalysis) Alternative(loser string) string {
 	best, _ := a.Best()
 	i := slices.IndexFunc(a.members, func(m api.MemberStatus) bool { return m.Name == loser })
@@ -86,34 +85,5 @@ func (a LossAnalysis) Alternative(loser string) string {
 	if a.Loss(best.Name) == gate.LossNone {
 		has = "has every acknowledged commit"
 	}
-	switch unfit := best.Unfit("it"); {
-	case best.Remote:
-		return fmt.Sprintf("%s in site %s %s: run systemctl stop pgha on %s, then on %[1]s: pgha site move",
-			best.Name, best.Site, has, api.AndList(a.reachableInActiveSite()))
-	case unfit != "":
-		return fmt.Sprintf("%s %s, but %s: fix that, then run pgha failover %[1]s", best.Name, has, unfit)
-	}
-	return fmt.Sprintf("%s %s: pgha failover %[1]s", best.Name, has)
-}
-
-func (a LossAnalysis) reachableInActiveSite() (names []string) {
-	for _, m := range a.members {
-		if m.Role == cluster.RoleData && m.Reachable && !m.Remote {
-			names = append(names, m.Name)
-		}
-	}
-	return names
-}
-
-// AlternativeToFailover is [LossAnalysis.Alternative] for the node that pgha failover would choose.
-func (a LossAnalysis) AlternativeToFailover() string {
-	local := slices.DeleteFunc(slices.Clone(a.members),
-		func(m api.MemberStatus) bool { return m.Role != cluster.RoleData || !m.Reachable || m.Remote })
-	if len(local) == 0 {
-		return ""
-	}
-	choice := slices.MaxFunc(local, func(x, y api.MemberStatus) int {
-		return cmp.Or(compareBools(x.Unfit("") == "", y.Unfit("") == ""), a.compareData(x, y))
-	})
-	return a.Alternative(choice.Name)
+	return best.Name + " " + has
 }

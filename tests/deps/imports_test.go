@@ -28,7 +28,7 @@ var layers = []layer{
 	}},
 	{
 		dirs:   []string{"internal/node"},
-		shared: []string{"internal/node/install", "internal/node", "internal/node/programs", "internal/node/selffence"},
+		shared: []string{"internal/node/install", "internal/node", "internal/node/programs", "internal/node/selffence", "internal/node/nextstep"},
 	},
 	{dirs: []string{"internal/ui", "internal/lab"}, shared: []string{"internal/lab/netlab"}},
 	{dirs: []string{"api"}},

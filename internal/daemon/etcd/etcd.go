@@ -43,6 +43,7 @@ type Local struct {
 	trust        atomic.Pointer[[]byte]          // the CA certificates that it was started with
 	jobs         chan etcdJob                    // run while the member is stopped
 	bootstrapped atomic.Bool                     // current State.Bootstrapped; State itself is immutable
+	dataLost     atomic.Bool                     // the last start found its data missing or damaged
 	hashChecked  atomic.Bool                     // compared with its peers since the host booted
 
 	mu               sync.Mutex

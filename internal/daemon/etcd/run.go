@@ -18,7 +18,6 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
-	"pgha/internal/node/health"
 	"pgha/internal/node/selffence"
 	"pgha/internal/pg/patroni"
 )
@@ -60,6 +59,7 @@ func (l *Local) Run(ctx context.Context) error {
 		if err = l.bootstrapFromRestore(ctx); err == nil {
 			srv, err = embedded.Start(ctx, l.ServerConfig(fatal))
 		}
+		l.dataLost.Store(l.isDataLoss(err))
 		if err != nil {
 			if ctx.Err() != nil {
 				return nil
@@ -182,7 +182,7 @@ func (l *Local) waitEtcdReady(ctx context.Context, srv *embedded.Server) error {
 			return nil
 		}
 		l.Problem(api.CodeEtcd, err)
-		health.ReportQuorumWait(l.Node)
+		l.Problem(api.CodeQuorumWait, errors.New(l.DescribeQuorumWait()))
 	}
 	l.Problem(api.CodeQuorumWait, nil)
 	for l.State.IsBootstrapNode {

@@ -107,6 +107,7 @@ func toAPIEtcdStatus(st embedded.Status) api.EtcdStatus {
 
 // report adds the member's state and its alarms to r.
 func (l *Local) report(ctx context.Context, r *api.Report) {
+	r.OutOfService = l.outOfService()
 	r.Etcd = api.EtcdReport{State: l.EtcdState()}
 	if st, err := l.MemberStatus(ctx); err == nil {
 		r.Etcd = api.EtcdReport{

@@ -20,10 +20,10 @@ type healthCache struct {
 	at      time.Time
 }
 
-// ClusterStatus asks every member for its report, unless this node is out of service.
+// ClusterStatus asks every member for its report. A node that is out of service gives only the cause and the next steps.
 func (t *Telemetry) ClusterStatus(ctx context.Context) api.Status {
 	if s := t.parts.SelfFence.OutOfService(); s != nil {
-		return *s
+		return health.AddNextSteps(ctx, t.Node, *s)
 	}
 	return health.Status(ctx, t.Node)
 }

@@ -96,6 +96,7 @@ func (t *Telemetry) reportDataNode(ctx context.Context, r *api.Report) {
 		}
 	}
 	t.parts.Databases.ReportDependencies(r)
+	r.Damage = t.World().Data[r.Name].DamageText()
 	r.RestartPending = t.parts.Programs.PendingRestarts(ctx)
 	r.Postgres = t.PostgresReport(ctx, t.Config.Address, t.Config.Ports.Patroni)
 	r.DataDir = t.parts.Programs.DataDir(ctx)

@@ -89,7 +89,7 @@ func (f dateFaults) gaps(members []api.MemberStatus) (out api.Conditions) {
 	return out
 }
 
-// explainDates puts the causes first, and drops the advice to start or give up members that run.
+// explainDates puts the causes first.
 func explainDates(o observation, v verdict) verdict {
 	f := o.dates
 	if len(f.causes) == 0 {
@@ -97,7 +97,6 @@ func explainDates(o observation, v verdict) verdict {
 	}
 	if f.dominant && v.outage != "" {
 		v.text = "this node has no TLS connection to " + api.AndList(f.lockedOut) + ", where pgha runs: clients may be unable to write through it"
-		v.todo = append(f.unreachable(o.members).Lines(), "ask another node meanwhile: pgha status")
 	}
 	lines := f.causes.Lines()
 	v.todo = slices.Concat(lines, slices.DeleteFunc(slices.Clone(v.todo), func(line string) bool { return slices.Contains(lines, line) }))

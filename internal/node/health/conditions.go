@@ -8,12 +8,13 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
+	"pgha/internal/node/nextstep"
 	"pgha/internal/pg/patroni"
 )
 
 // clusterConditions returns the conditions that make a serving cluster degraded, most urgent first.
 // They are decided during an outage too, so that a failover does not appear to resolve them.
-func clusterConditions(o observation) (out api.Conditions) {
+func clusterConditions(o observation, f nextstep.Facts) (out api.Conditions) {
 	if e := o.evidence[o.leader]; e != nil && !e.Looked {
 		out = append(out, waitCondition(api.CodeInspectionPending, "checking the settings of PostgreSQL on "+o.leader+" for durability").
 			On(o.leader).About("settings"))
@@ -22,10 +23,11 @@ func clusterConditions(o observation) (out api.Conditions) {
 	out = append(out, o.reported.With(api.CodeDiskFailed)...)
 	for _, m := range o.members {
 		out = append(out, m.Data.Conditions(m.Name)...)
+		out = append(out, lossConditions(o, f, m)...)
 	}
-	out = slices.Concat(out, o.dates.causes, o.dates.unreachable(o.members), stoppedServers(o))
+	out = slices.Concat(out, o.dates.causes, withReplacement(f, o.dates.unreachable(o.members)), stoppedServers(o, f))
 	for _, m := range o.members {
-		out = append(out, memberConditions(o, m)...)
+		out = append(out, memberConditions(o, f, m)...)
 	}
 	others := slices.DeleteFunc(slices.Clone(o.reported), func(c api.Condition) bool { return c.Code == api.CodeDiskFailed })
 	out = slices.Concat(out, others, siteConditions(o), topologyConditions(o), mixedVersionsToDo(o.members))
@@ -34,7 +36,7 @@ func clusterConditions(o observation) (out api.Conditions) {
 		out = append(out, c.ShownAs(c.String()+" when you are done"))
 	}
 	if r := o.restoring; r != nil {
-		out = append(out, api.CodeRestoreRunning.New(r.What+" has not finished", restoreAdvice(*r)))
+		out = append(out, api.CodeRestoreRunning.New(r.What+" has not finished", nextstep.FinishRestore(*r, o.members).String()))
 	}
 	return append(out, o.problems...)
 }
@@ -45,7 +47,7 @@ func waitCondition(code api.Code, message string) api.Condition {
 }
 
 // memberConditions checks one member's database inspection, replication and etcd link.
-func memberConditions(o observation, m api.MemberStatus) (out api.Conditions) {
+func memberConditions(o observation, f nextstep.Facts, m api.MemberStatus) (out api.Conditions) {
 	if m.Unseen > 0 {
 		count := fmt.Sprintf("%d databases", m.Unseen)
 		if m.Unseen == 1 {
@@ -65,7 +67,7 @@ func memberConditions(o observation, m api.MemberStatus) (out api.Conditions) {
 		return append(out, api.CodeReplicaNotStreaming.New(m.Name+" cannot rejoin"+api.Paren(m.Astray), remedy).On(m.Name))
 	case m.Astray != "":
 		message := m.Name + " cannot follow the primary any more" + api.Paren(m.Astray)
-		return append(out, api.CodeReplicaDiverged.New(message, "pgha reinit "+m.Name).On(m.Name))
+		return append(out, api.CodeReplicaDiverged.New(message, remedyFor(f, m)).On(m.Name))
 	case m.EtcdAway == api.EtcdDeaf:
 		return advise(api.CodeEtcdLinkDown, "has no etcd leader",
 			"fix the link between "+m.Name+" and etcd's leader "+etcdLeader(o.members))
@@ -89,7 +91,7 @@ func topologyConditions(o observation) api.Conditions {
 	if slices.ContainsFunc(members, func(m api.MemberStatus) bool { return m.Name == o.leader && m.Site != o.sites.active }) {
 		return nil // the votes follow when the site move has finished
 	}
-	const addWitness = "pgha token create --witness"
+	const addWitness = nextstep.AddWitness
 	data, learners := 0, 0
 	for _, m := range members {
 		if m.Remote {
@@ -104,7 +106,7 @@ func topologyConditions(o observation) api.Conditions {
 	}
 	switch voters, _ := api.CountVoters(members); {
 	case data == 1:
-		c := api.CodeSingleDataNode.New("there is only one data node: if it is lost, the data is lost", "pgha token create")
+		c := api.CodeSingleDataNode.New("there is only one data node: if it is lost, the data is lost", nextstep.AddDataNode)
 		if slices.ContainsFunc(members, isRemoteReplica) {
 			c.Message = "the active site has only one data node: if it is lost, only an asynchronous remote copy remains"
 			return api.Conditions{c.ShownAs("add a second data node to the active site: " + c.Remedy)}
@@ -126,17 +128,14 @@ func topologyConditions(o observation) api.Conditions {
 
 // unreachableMembers returns a condition for each member whose daemon does not answer. They share one line.
 func unreachableMembers(members []api.MemberStatus) (out api.Conditions) {
-	const remedy = "start the host if it is down, then run there: systemctl start pgha"
-	down := unreachableNames(members, func(api.MemberStatus) bool { return true })
-	line := "bring back " + strings.Join(down, ", ") + " (its pgha does not answer): " + remedy
-	for _, name := range down {
-		out = append(out, api.CodeMemberUnreachable.New(name+" does not answer", remedy).On(name).ShownAs(line))
+	for _, step := range nextstep.StartHosts(unreachableNames(members, func(api.MemberStatus) bool { return true })...) {
+		out = append(out, api.CodeMemberUnreachable.New(step.Node+" does not answer", nextstep.StartRemedy).On(step.Node).ShownAs(step.Text))
 	}
 	return out
 }
 
 // stoppedServers returns a condition for each reachable data node without a running PostgreSQL.
-func stoppedServers(o observation) (out api.Conditions) {
+func stoppedServers(o observation, f nextstep.Facts) (out api.Conditions) {
 	for _, m := range o.members {
 		if !m.Reachable || m.Role != cluster.RoleData || m.Postgres != "" {
 			continue
@@ -145,7 +144,11 @@ func stoppedServers(o observation) (out api.Conditions) {
 		if o.paused { // a paused Patroni starts nothing
 			remedy = "pgha resume starts it"
 		}
-		out = append(out, api.CodePostgresStopped.New("PostgreSQL is not running on "+m.Name+api.Paren(m.State), remedy).On(m.Name))
+		c := api.CodePostgresStopped.New(m.DescribeStopped(), remedy).On(m.Name)
+		if causes := lossConditions(o, f, m); len(causes) > 0 {
+			c.Remedy, c.Text = causes[0].Remedy, causes[0].String()
+		}
+		out = append(out, c)
 	}
 	return out
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"pgha/api"
+	"pgha/internal/model/cluster"
 	"pgha/internal/pg/postgres"
 )
 
@@ -106,13 +107,14 @@ func replicationDurability(o observation) api.Promise {
 		}
 	}
 	for _, m := range o.members {
-		if m.LacksCommits && (m.Sync || m.Name == o.lastPrimary) {
+		lacksCommits := m.LacksCommits || m.DataDir.IsAbsent() || m.OutOfService == api.CodeDiskRolledBack
+		if lacksCommits && o.leader == "" && (m.Sync || m.Name == o.lastPrimary) {
 			behind = append(behind, m.Name)
 		}
 		running := m.Reachable && m.Postgres == api.Replica
 		// Patroni rewrites the sync key before it promotes, so the new leader is no longer listed there.
 		promoted := running && m.Name == o.promoting && m.Name != o.lastPrimary
-		if (m.Sync || promoted) && m.Name != o.leader && !m.LacksCommits || complete[m.Name] {
+		if (m.Sync || promoted) && m.Name != o.leader && !lacksCommits || complete[m.Name] {
 			listed = append(listed, m.Name)
 			if running {
 				sync = append(sync, m.Name)
@@ -125,6 +127,9 @@ func replicationDurability(o observation) api.Promise {
 	}
 	hasRemoteCopy := slices.ContainsFunc(o.members, isRemoteReplica)
 	switch {
+	case o.leader == "" && !o.isNew && o.restoring == nil && o.major == nil && isDataMissingEverywhere(o.members):
+		mode := map[bool]string{false: "sync", true: "async"}[o.async]
+		return api.Promise{Mode: mode, AtRisk: true, Text: "no node that answers has the data"}
 	case o.async && o.leader != "" && replicas == 0 && hasRemoteCopy:
 		return api.Promise{Mode: "async", AtRisk: true,
 			Text: "asynchronous, and no replica streams in the active site: the loss of the primary would lose the latest commits"}
@@ -151,6 +156,11 @@ func replicationDurability(o observation) api.Promise {
 	}
 	return api.Promise{Mode: "sync", AtRisk: true,
 		Text: "synchronous, but no replica is in sync now: commits are on " + o.leader + " alone"}
+}
+
+func isDataMissingEverywhere(members []api.MemberStatus) bool {
+	answering := slices.DeleteFunc(slices.Clone(members), func(m api.MemberStatus) bool { return m.Role != cluster.RoleData || !m.Reachable })
+	return len(answering) > 0 && !slices.ContainsFunc(answering, func(m api.MemberStatus) bool { return !m.DataDir.IsAbsent() })
 }
 
 func asyncDurability(o observation, lag int64, replicas int) api.Promise {

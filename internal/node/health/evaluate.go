@@ -51,16 +51,20 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 		SeenBy: n.Config.Name, At: time.Now(), Waiting: self.Waiting}
 	o := observation{async: w.Settings.Async, maxLag: maxLag(w), paused: w.View.Paused, restoring: w.Restoring, major: w.Major}
 	etcd, err := n.EtcdStatus(ctx)
-	if err == nil {
+	if err == nil && self.OutOfService == "" {
 		o.quorum = etcd.HasLeader
 		o.electing = !etcd.HasLeader && time.Since(w.ViewReadAt) < electionGracePeriod
 		o.hasView = !etcd.HasLeader || time.Since(w.ViewReadAt) < maxViewAge
-		o.partitioned = !etcd.HasLeader && !o.electing && anyVoterHasLeader(reports)
 	}
+	o.partitioned = !o.quorum && !o.electing && anyVoterHasLeader(reports)
+	o.self, o.servingPeer = n.Config.Name, findServingPeer(reports)
 	o.leader, o.unreachableLeader = findPrimary(ctx, n, w, reports)
 	for _, m := range w.Members {
 		member := memberStatus(m, w.View, etcd, o.leader, reports)
 		member.Data = w.Data[m.Name]
+		if self.OutOfService != "" {
+			member.Data = api.DataState{Reported: reports[m.Name].Damage}
+		}
 		o.members = append(o.members, member)
 		o.reported = append(o.reported, reportedConditions(n, m.Name, reports)...)
 	}
@@ -81,21 +85,20 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	s.Updates = api.NewUpdates(w.Settings.UpdateWindow, w.UpdateRun, s.At)
 	updateProblems, updateNotes := s.Updates.Conditions(s.At)
 	o.problems = append(o.problems, updateProblems...)
-	if !o.hasView {
-		o.problems = append(o.problems, self.ActiveConditions()...)
+	if !node.HasMember(w.Members, o.self) { // it has not read the member list yet
+		o.reported = append(o.reported, reportedConditions(n, o.self, reports)...)
 	}
+	o.isNew = o.hasView && o.quorum && o.lastPrimary == "" && w.View.SystemID == ""
 	o.strict, o.syncLeader, o.strictCopies = w.Settings.Strict, w.View.Sync.Leader, w.View.Sync.Strict
 	v := explainWrites(o, explainStrict(o, assess(o)))
 	s.OnlyReadOnly = onlyReadOnly(o, v)
-	if !hasQuorum(o) {
-		v.todo = withAdvice(v, v.todo, localQuorumAdvice(n, w.Members, reports))
-	}
 	v = explainDates(o, v)
 	s.Members, s.Leader = o.members, o.leader
 	s.Health = v.health
 	s.Promise = v.durability
 	s.Survives = v.survives
 	s.Verdict = v.text
+	s.Next = v.next
 	s.Generation = n.Generation()
 	s.Floating = floatingStatus(w, reports)
 	s.Problems, s.Paused = self.Problems, w.View.Paused
@@ -110,6 +113,9 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	var first api.Conditions // no other remedy works without the address
 	if addrs, err := net.InterfaceAddrs(); err == nil {
 		first = lostAddress(n.Config.Name, n.Config.Address, addrs, len(reports) > 1)
+	}
+	if len(first) > 0 {
+		s.Next = slices.Insert(s.Next, 0, api.NextStep{Action: api.StepRepairHost, Node: o.self, Text: first[0].String()})
 	}
 	notes := slices.Concat(updateNotes, pendingRestarts(o.members), uninspectedDatabases(o.members), w.Major.Conditions(),
 		invalidDatabases(o.evidence[o.leader]), caNotes(w, self.Trusted, n.Now()), s.Backups.KeyConditions())

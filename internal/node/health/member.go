@@ -60,6 +60,8 @@ func memberStatus(
 	s.EtcdUnsure = r.Etcd.Unsure
 	s.EtcdAway = etcdOutageReason(r, etcd.HasLeader)
 	s.HostEvent = r.HostEvent
+	s.OutOfService = r.OutOfService
+	s.DataDir, s.Repository, s.Recovery = r.DataDir, r.Repository, r.Recovery
 	if m.Role == cluster.RoleData {
 		s.Postgres, s.State, s.StartFailure = r.Postgres.Role, r.Postgres.State, r.Postgres.Failure
 		s.Astray, s.SystemID, s.Replays = r.Postgres.Astray, r.Postgres.SystemID, r.Postgres.Replays(m.Name)
@@ -107,6 +109,8 @@ func anyVoterHasLeader(reports map[string]api.Report) bool {
 // member has a leader.
 func etcdOutageReason(r api.Report, localHasLeader bool) string {
 	switch e := r.Etcd; {
+	case r.OutOfService != "":
+		return api.EtcdStopped
 	case e.HasLeader, e.State == "": // healthy, or not reported
 		return ""
 	case e.MemberID == 0 && e.State != node.EtcdRunning: // if node.EtcdRunning, it is only restarting

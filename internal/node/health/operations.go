@@ -41,11 +41,3 @@ func progressVerb(isStopped bool) string {
 	}
 	return "is in progress"
 }
-
-// restoreAdvice is the next step of a restore whose node answers.
-func restoreAdvice(r api.Restoring) string {
-	if r.Stopped {
-		return "pgha operation shows the cause, and whether pgha resumes it; to resume it now: " + r.GoOn
-	}
-	return "wait, or watch it with pgha operation follow"
-}

@@ -2,7 +2,6 @@ package health
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"pgha/api"
@@ -63,43 +62,4 @@ func siteConditions(o observation) (out api.Conditions) {
 		}
 	}
 	return out
-}
-
-// siteLossToDo returns the advice if the only data nodes that answer are remote, and otherwise nil.
-func siteLossToDo(o observation) (todo []string) {
-	for _, m := range o.members {
-		switch {
-		case m.Role != cluster.RoleData || !m.Reachable && m.Postgres == "":
-		case !m.Remote:
-			return nil
-		default:
-			todo = append(todo, fmt.Sprintf("%s; only if site %s is down, run on %s: pgha site move",
-				m.RecoveryPointText(o.sites.at), o.sites.active, m.Name))
-		}
-	}
-	if todo == nil {
-		return nil
-	}
-	return append([]string{"check site " + o.sites.active + ": if only the link is cut, its primary still accepts writes"}, todo...)
-}
-
-// SealedAdvice explains why no failover replaces the owner of a sealed gate record.
-func SealedAdvice(owner string) string {
-	return fmt.Sprintf("a site move to %[1]s has begun, and %[1]s may accept writes, so no replica is promoted: bring back %[1]s or "+
-		"the link; only if %[1]s is lost for good, run on a data node here: pgha site move --allow-data-loss", owner)
-}
-
-// siteQuorumAdvice is quorumLossAdvice for the active site. Remote members neither restore a quorum nor prevent its recovery.
-func siteQuorumAdvice(self string, role cluster.NodeRole, w node.World, reachable []string, k node.KnownState) []string {
-	answers := func(m cluster.Member) bool {
-		return m.Role == cluster.RoleData && (m.Name == self || slices.Contains(reachable, m.Name))
-	}
-	active := slices.DeleteFunc(slices.Clone(w.Members), w.Settings.IsRemote)
-	switch {
-	case w.IsRemote(self) && self == w.View.Leader:
-		return []string{"bring back site " + w.Settings.ActiveSite() + ", which still has etcd's voters, or finish with pgha site move"}
-	case w.IsRemote(self), !slices.ContainsFunc(active, answers) && slices.ContainsFunc(w.Members, answers):
-		return nil // the verdict names the voters to start, or has siteLossToDo
-	}
-	return quorumLossAdvice(self, role, active, reachable, k)
 }

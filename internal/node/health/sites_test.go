@@ -59,15 +59,6 @@ func TestAssessWithSites(t *testing.T) {
 	}
 }
 
-func TestSiteQuorumAdvice(t *testing.T) {
-	for self, want := range map[string]bool{"n2": true, "r1": false} {
-		got := strings.Join(siteQuorumAdvice(self, cluster.RoleData, twoSites(), []string{"r1"}, node.KnownState{}), "; ")
-		if strings.Contains(got, "recover quorum") != want || strings.Contains(got, "r1") {
-			t.Errorf("%s: %s", self, got)
-		}
-	}
-}
-
 func TestTagsWithSites(t *testing.T) {
 	for _, c := range []struct {
 		leader, movingTo   string

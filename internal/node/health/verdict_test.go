@@ -6,6 +6,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
+	"pgha/internal/node/nextstep"
 	"pgha/internal/pg/patroni"
 )
 
@@ -262,25 +263,8 @@ func TestRemoveCommand(t *testing.T) {
 	} {
 		o := healthyObservation()
 		tc.change(&o)
-		if got := RemoveCommand(o.members, "n2"); strings.HasSuffix(got, " n2 --allow-even") != tc.even {
+		if got := nextstep.RemoveCommand(o.members, "n2"); strings.HasSuffix(got, " n2 --allow-even") != tc.even {
 			t.Errorf("%s: %s", tc.name, got)
-		}
-	}
-}
-
-func TestWithAdvice(t *testing.T) {
-	for _, tc := range []struct {
-		quorumLost   bool
-		advice, want string
-	}{
-		{true, "start n2 or w", "start n2 or w, c"}, {true, "", "b, c"}, {false, "a", "a, b, c"},
-	} {
-		advice := strings.Fields(tc.advice)
-		if tc.advice != "" {
-			advice = []string{tc.advice}
-		}
-		if got := strings.Join(withAdvice(verdict{quorumLost: tc.quorumLost}, []string{"b", "c"}, advice), ", "); got != tc.want {
-			t.Errorf("stuck %t, advice %q: %q, want %q", tc.quorumLost, tc.advice, got, tc.want)
 		}
 	}
 }

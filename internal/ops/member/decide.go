@@ -8,6 +8,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/health"
+	"pgha/internal/node/nextstep"
 )
 
 // leaveObservation is the input to decisions about a departing node.
@@ -75,7 +76,7 @@ func quorumBlocker(o leaveObservation) string {
 
 // evenVotersBlocker returns a refusal reason if an even number of voters would remain, or "".
 func evenVotersBlocker(o leaveObservation) string {
-	if !o.voter || o.allowEven || !health.LeavesEvenVoters(o.voters, o.learners) {
+	if !o.voter || o.allowEven || !nextstep.LeavesEvenVoters(o.voters, o.learners) {
 		return ""
 	}
 	alternatives := "replace the node with pgha member replace, add one first (pgha token create, or --witness), or "

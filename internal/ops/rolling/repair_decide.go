@@ -13,20 +13,6 @@ import (
 // errNoIntactCopy means that only a backup can repair the data.
 var errNoIntactCopy = errors.New("no node with intact data can take over")
 
-// needsCopy reports whether a node may have damage that no REINDEX repairs.
-func needsCopy(state api.DataState) bool {
-	// PostgreSQL keeps the changed pages of a missing file even after its index is dropped, and every checkpoint fails on them.
-	outlastsReindex := func(f datacheck.Finding) bool {
-		return f.Kind != datacheck.KindIndex || f.Fault == datacheck.MissingFile
-	}
-	return !isFullyNamed(state) || slices.ContainsFunc(state.Damage, outlastsReindex)
-}
-
-// isFullyNamed reports whether the findings list all known damage.
-func isFullyNamed(state api.DataState) bool {
-	return state.Reported == "" && len(state.Damage) < datacheck.MaxFindings
-}
-
 // decideRepair plans the repair of the known damage. Indexes are rebuilt only from intact tables, and nodes are copied only from an
 // intact primary. unverified lists the nodes that a verification has just left out.
 func decideRepair(o switchover.Observation, unverified []string) (r api.Repair, err error) {
@@ -34,7 +20,7 @@ func decideRepair(o switchover.Observation, unverified []string) (r api.Repair, 
 	if !exists {
 		return r, cluster.Errorf(cluster.CodeConflict, "there is no primary, and a repair needs one: see pgha status")
 	}
-	if needsCopy(primary.Data) {
+	if primary.Data.NeedsCopy() {
 		r.Switchover, err = chooseIntactReplica(o, unverified)
 		if err != nil {
 			return api.Repair{}, err
@@ -44,7 +30,7 @@ func decideRepair(o switchover.Observation, unverified []string) (r api.Repair, 
 	for _, m := range o.Members {
 		switch {
 		case !m.Data.IsDamaged():
-		case needsCopy(m.Data), r.Switchover != "" && r.Switchover != m.Name, m.Name != o.Leader && !m.Streaming:
+		case m.Data.NeedsCopy(), r.Switchover != "" && r.Switchover != m.Name, m.Name != o.Leader && !m.Streaming:
 			if err := decideReinit(o, m.Name); err != nil {
 				return api.Repair{}, err
 			}
@@ -81,11 +67,11 @@ func canRebuild(primary, replica api.DataState) bool {
 			isOrdinary := f.Kind == datacheck.KindTable || f.Kind == datacheck.KindIndex
 			return !isOrdinary || f.Database == index.Database && f.Name == index.Table
 		}
-		if index.Table == "" || !isFullyNamed(primary) || slices.ContainsFunc(primary.Damage, mayAffect) {
+		if index.Table == "" || !primary.IsFullyNamed() || slices.ContainsFunc(primary.Damage, mayAffect) {
 			return false
 		}
 	}
-	return !needsCopy(replica)
+	return !replica.NeedsCopy()
 }
 
 // addIndexes lists each index once, however many of its files are damaged on however many nodes.

@@ -15,7 +15,7 @@ import (
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
-	"pgha/internal/node/health"
+	"pgha/internal/node/nextstep"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
 )
@@ -234,7 +234,7 @@ func waitFenced(ctx context.Context, n *node.Node, steps ops.Steps) (l node.Lead
 			return l, l.Record.Owner, nil
 		}
 		if l.Record.IsSealed() {
-			return l, "", cluster.Errorf(cluster.CodeConflict, "%s", health.SealedAdvice(l.Record.Owner))
+			return l, "", cluster.Errorf(cluster.CodeConflict, "%s", nextstep.DescribeSeal(l.Record.Owner))
 		}
 		fenceDelay := l.Record.Promise() + gate.Margin(l.Record.Promise())
 		if time.Since(start) >= fenceDelay {

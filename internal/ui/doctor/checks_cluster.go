@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ import (
 const (
 	checkDaemon    = "daemon"
 	checkMembers   = "members"
+	checkLosses    = "lost-data"
 	checkUnread    = "unread"
 	checkPrimary   = "primary"
 	checkPostgres  = "postgres"
@@ -29,6 +31,9 @@ const (
 	checkConfig    = "config-file"
 )
 
+// followStatus is the remedy of the checks whose next step depends on the whole cluster.
+const followStatus = "The right step depends on the other nodes and the backups. Follow the lines marked -> in pgha status."
+
 var clusterChecks = []Check{
 	{
 		ID: checkDaemon, Group: "cluster", Subject: "the daemon on this host",
@@ -38,6 +43,12 @@ var clusterChecks = []Check{
 		cluster: func(o *Observation) verdict {
 			return decideDaemon(o.Down)
 		},
+	},
+	{
+		ID: checkLosses, Group: "cluster", Subject: "that every node has its database and etcd's data",
+		Impact:  "Such a node cannot take over, and does not recover by itself.",
+		Remedy:  followStatus,
+		cluster: fromStatus(api.LossCodes()...),
 	},
 	{
 		ID: checkMembers, Group: "cluster", Subject: "that every node answers",
@@ -54,27 +65,24 @@ var clusterChecks = []Check{
 		},
 	},
 	{
-		ID: checkPrimary, Group: "cluster", Subject: "that there is a primary", causes: []string{checkMembers},
+		ID: checkPrimary, Group: "cluster", Subject: "that there is a primary", causes: []string{checkLosses, checkMembers},
 		Impact: "Without a primary, clients cannot write.",
 		Remedy: "An eligible replica is promoted automatically within seconds. If none is, see why: pgha status.",
 		cluster: func(o *Observation) verdict {
 			if o.Status.Health == api.Healthy || o.Status.Health == api.Degraded {
 				return verdict{}
 			}
-			v := critical(o.Status.Verdict, "pgha status")
+			v := critical(o.Status.Verdict, o.nextStep())
 			if o.Status.Health == api.Unknown {
 				v.severity = Unknown
-			}
-			if len(o.Status.ToDo) > 0 {
-				v.command = o.Status.ToDo[0]
 			}
 			return v
 		},
 	},
 	{
-		ID: "quorum", Group: "cluster", Subject: "how many more voters can fail", causes: []string{checkMembers},
+		ID: "quorum", Group: "cluster", Subject: "how many more voters can fail", causes: []string{checkLosses, checkMembers},
 		Impact:  "Writes need a quorum of etcd's voters.",
-		Remedy:  "Start the voters that are down. If quorum is lost for good: pgha help quorum.",
+		Remedy:  followStatus,
 		cluster: decideQuorum,
 	},
 	{
@@ -92,10 +100,8 @@ var clusterChecks = []Check{
 	{
 		ID: "etcd-data", Group: "cluster", Subject: "that etcd's members hold the same data", needs: []string{srcPgha},
 		Impact: "A transaction that failed on the other members may succeed on a diverged member, so its node cannot be the primary.",
-		Remedy: "Remove and rejoin the node to give it a fresh copy: pgha reset there, pgha token create on another node, pgha join. " +
-			"If no node is promoted because only a lost node could break the tie, stop pgha on the other nodes, " +
-			"then run on the best data node: pgha recover quorum.",
-		node: fromReport(api.CodeEtcdData),
+		Remedy: followStatus,
+		node:   fromReport(api.CodeEtcdData),
 	},
 	{
 		ID: "patroni-members", Group: "cluster", Subject: "that Patroni's members match the member list",
@@ -155,7 +161,7 @@ var clusterChecks = []Check{
 	},
 	{
 		ID: "starting", Group: "cluster", Subject: "that every node has finished starting",
-		needs: []string{srcPgha}, causes: []string{checkMembers, "quorum", checkNetwork},
+		needs: []string{srcPgha}, causes: []string{checkLosses, checkMembers, "quorum", checkNetwork},
 		Impact: "A node that is still starting is not in service yet.",
 		Remedy: "The finding shows what the node is waiting for.",
 		node: func(_ *Observation, f *Facts) verdict {
@@ -167,7 +173,7 @@ var clusterChecks = []Check{
 	},
 	{
 		ID: "problems", Group: "cluster", Subject: "problems reported by the nodes",
-		needs: []string{srcPgha}, causes: []string{checkMembers},
+		needs: []string{srcPgha}, causes: []string{checkLosses, checkMembers},
 		Impact: "A pgha component has failed and is retrying.",
 		Remedy: "The finding describes the problem; pgha logs shows when it began.",
 		node:   func(_ *Observation, f *Facts) verdict { return decideProblems(f.Pgha.Report) },
@@ -230,12 +236,8 @@ func decideMembers(o *Observation) verdict {
 				critical("pgha on "+m.Name+" does not answer, but its host is up", "on "+m.Name+": systemctl start pgha, then pgha doctor"))
 		case !tried:
 			vs = append(vs, critical(m.Name+" does not answer", "check that the host is up, and run there: systemctl start pgha"))
-		case o.Status.Conditions.Has(api.CodeQuorumLost): // pgha member replace needs a quorum
-			vs = append(vs, critical(m.Name+" is unreachable: its host or network is down",
-				"start the hosts or fix their network; if they are lost for good, pgha status shows how to continue"))
 		default:
-			vs = append(vs, critical(m.Name+" is unreachable: its host or network is down",
-				"start the host "+m.Name+" or fix its network; if it is lost for good: pgha member replace "+m.Name))
+			vs = append(vs, critical(m.Name+" is unreachable: its host or network is down", o.nextStep()))
 		}
 	}
 	return combine(vs...)
@@ -255,31 +257,21 @@ func probeOutcome(o *Observation, name string) (tried, answered bool) {
 }
 
 func decideQuorum(o *Observation) verdict {
-	members, remedy := slices.Clone(o.Status.Members), "start the voter that is down"
-	anyLockedOut := false
+	members := slices.Clone(o.Status.Members)
 	for i, m := range members {
 		members[i].Reachable = m.Reachable || o.Nodes[m.Name] != nil // status has a shorter timeout
-		if m.Voter() && m.EtcdAway != "" {
-			remedy = fmt.Sprintf("pgha status shows why etcd on %s %s", m.Name, m.EtcdAway)
-		}
-		if cause, locked := lockedOut(o, m.Name); locked && m.Voter() {
-			remedy, anyLockedOut = cause.Remedy, true
-		}
 	}
 	voters, up := api.CountVoters(members)
 	spare := up - (voters/2 + 1)
 	switch {
 	case voters == 0:
 		return verdict{severity: Unknown, message: "etcd's voters are not known here", command: "pgha status"}
-	case spare < 0 && o.Status.ActiveSite != "" && o.Status.Conditions.Has(api.CodeQuorumLost): // the remedy depends on the site
-		return critical(o.Status.Verdict, strings.Join(o.Status.ToDo, "; "))
-	case spare < 0 && anyLockedOut:
-		return critical(o.Status.Verdict, strings.Join(o.Status.ToDo, "; "))
+	case spare < 0 && o.Status.Conditions.Has(api.CodeQuorumLost):
+		return critical(o.Status.Verdict, o.nextStep())
 	case spare < 0:
-		return critical(fmt.Sprintf("%d of %d voters answer: there is no quorum, and clients cannot write", up, voters),
-			"start the voters that are down; all data nodes destroyed: pgha help disaster-recovery; others lost for good: pgha recover quorum")
+		return critical(fmt.Sprintf("%d of %d voters answer: there is no quorum, and clients cannot write", up, voters), o.nextStep())
 	case spare == 0 && voters > 2:
-		return critical(fmt.Sprintf("%d of %d voters answer: the loss of one more stops all writes", up, voters), remedy)
+		return critical(fmt.Sprintf("%d of %d voters answer: the loss of one more stops all writes", up, voters), o.nextStep())
 	}
 	return fromStatus(api.CodeEvenVoters)(o)
 }
@@ -418,7 +410,7 @@ func decideTimelines(o *Observation) verdict {
 	for _, m := range o.Status.Members {
 		if m.Reachable && m.Postgres == "replica" && m.Timeline != 0 && m.Timeline != leader.Timeline {
 			vs = append(vs, critical(fmt.Sprintf("%s is on timeline %d, the primary %s on %d",
-				m.Name, m.Timeline, leader.Name, leader.Timeline), "if this persists for a minute: pgha reinit "+m.Name))
+				m.Name, m.Timeline, leader.Name, leader.Timeline), "if this persists for a minute: "+o.nextStep()))
 		}
 	}
 	return combine(vs...)
@@ -432,11 +424,19 @@ func decideGate(o *Observation, f *Facts) verdict {
 		return critical("the fencing gate has an error: "+g.Error, "systemctl restart pgha").onNode()
 	case o.Status.Leader == f.Node:
 		return render(api.ClosedGate(f.Node, g)...)
-	case g.AdmitsWriters():
-		return critical("the node's fencing gate is open for writes, but it is not the primary",
-			"pgha status; if this persists: systemctl stop pgha").onNode()
+	case !g.AdmitsWriters():
+		return verdict{}
+	case o.Nodes[o.Status.Leader] == nil || !o.Nodes[o.Status.Leader].Pgha.Report.Gate.AdmitsWriters(): // the status may be older
+		return verdict{severity: Unknown, message: "the node accepts writes, and this host cannot confirm that it is the primary",
+			command: "pgha status"}.onNode()
 	}
-	return verdict{}
+	return critical("the node's fencing gate is open for writes, but it is not the primary",
+		"pgha status; if this persists: systemctl stop pgha").onNode()
+}
+
+// nextStep returns the cluster's next step as a remedy. The daemon of an older version sends only its to-do list.
+func (o *Observation) nextStep() string {
+	return cmp.Or(o.Status.Next.String(), strings.Join(o.Status.ToDo, "; "), "pgha status")
 }
 
 // formatNodesByValue formats groups of nodes, such as "n1 and n2 15.4; n3 15.5".

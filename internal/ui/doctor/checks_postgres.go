@@ -35,7 +35,7 @@ const (
 var postgresChecks = []Check{
 	{
 		ID: checkPostgres, Group: "PostgreSQL", Subject: "that PostgreSQL runs", needs: []string{srcPgha},
-		dataOnly: true, causes: []string{checkPorts, checkProcesses, "quorum", "starting"},
+		dataOnly: true, causes: []string{checkLosses, checkPorts, checkProcesses, "quorum", "starting"},
 		Impact: "A data node cannot be promoted while its PostgreSQL is down.",
 		Remedy: "Patroni keeps trying to start PostgreSQL; pgha logs patroni and pgha logs postgres on that node show why it fails.",
 		node:   func(_ *Observation, f *Facts) verdict { return decidePostgres(f.Pgha.Report) },
@@ -50,7 +50,7 @@ var postgresChecks = []Check{
 	},
 	{
 		ID: checkProcesses, Group: "PostgreSQL", Subject: "that Patroni and HAProxy run",
-		needs: []string{srcPgha}, dataOnly: true, causes: []string{checkPorts},
+		needs: []string{srcPgha}, dataOnly: true, causes: []string{checkLosses, checkPorts},
 		Impact: "Patroni manages PostgreSQL, and HAProxy accepts client connections.",
 		Remedy: "pgha restarts them; the log of each shows why it exits: pgha logs patroni, pgha logs haproxy.",
 		node:   func(_ *Observation, f *Facts) verdict { return decideProcesses(f.Pgha.Report.Children) },

@@ -12,6 +12,7 @@ import (
 var conditionOfCheck = map[string]api.Code{
 	"daemon":                api.CodeMemberUnreachable,
 	"members":               api.CodeMemberUnreachable,
+	"lost-data":             api.CodeDataMissing,
 	"primary":               api.CodeNoPrimary,
 	"quorum":                api.CodeQuorumLost,
 	"cluster-size":          api.CodeNoWitness,

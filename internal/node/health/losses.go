@@ -1,0 +1,48 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"pgha/api"
+	"pgha/internal/node/nextstep"
+)
+
+// lossConditions reports what a member that answers has lost. A data directory that pgha is filling is no loss.
+func lossConditions(o observation, f nextstep.Facts, m api.MemberStatus) (out api.Conditions) {
+	add := func(code api.Code, message string) { out = append(out, code.New(message, remedyFor(f, m)).On(m.Name)) }
+	switch m.OutOfService {
+	case api.CodeEtcdDataLost:
+		add(api.CodeEtcdDataLost, "etcd's data on "+m.Name+" is missing or damaged")
+	case api.CodeDiskRolledBack:
+		add(api.CodeDiskRolledBack, "the disk of "+m.Name+" was reverted to a snapshot")
+	}
+	isFilled := o.isNew || o.restoring != nil || f.Major != nil || f.Quorum == nextstep.QuorumUnknown || f.Primary != "" && !m.DataDir.Blocked
+	switch {
+	case m.DataDir.State == api.DataDirUnmounted:
+		add(api.CodeDiskUnmounted, fmt.Sprintf("the data disk of %s is not mounted", m.Name))
+	case m.DataDir.State == api.DataDirMissing && !isFilled:
+		add(api.CodeDataMissing, "the data of "+m.Name+" is missing")
+	}
+	return out
+}
+
+// remedyFor returns the steps for one member. During an outage, only those for the whole cluster are safe.
+func remedyFor(f nextstep.Facts, m api.MemberStatus) string {
+	return cmp.Or(nextstep.ForMember(f, m).String(), nextstep.Decide(f).String())
+}
+
+// withReplacement adds the alternative to starting a silent member. With several, each is replaced in its turn.
+func withReplacement(f nextstep.Facts, silent api.Conditions) api.Conditions {
+	i := slices.IndexFunc(silent, func(c api.Condition) bool { return c.Subject != api.SubjectLockedOut })
+	for _, m := range f.Members {
+		if steps := nextstep.Replace(f, m); i >= 0 && m.Name == silent[i].Node && len(steps) > 0 {
+			silent[i].Remedy += "; " + steps.String()
+			for j := i; j < len(silent); j++ {
+				silent[j].Text += "; " + steps.String()
+			}
+		}
+	}
+	return silent
+}

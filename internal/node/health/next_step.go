@@ -1,0 +1,94 @@
+package health
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/node/nextstep"
+)
+
+// facts returns what the choice of the next step needs.
+func (o observation) facts() nextstep.Facts {
+	f := nextstep.Facts{
+		Self: o.self, Quorum: o.quorumState(), Members: o.members, Reported: o.reported,
+		LockedOut: o.dates.lockedOut, Obstacles: o.dates.causes,
+		SilentPrimary: o.unreachableLeader, IsNew: o.isNew, Commits: o.lossAnalysis().Commits, SyncLeader: o.syncLeader,
+		FailoverBlocker: failoverBlocker(o), Paused: o.paused,
+		Sites: nextstep.Sites{At: o.sites.at, Active: o.sites.active, SealedBy: o.sites.sealedBy},
+	}
+	f.Commits.Last = cmp.Or(f.Commits.Last, o.unreachableLeader)
+	switch f.Quorum {
+	case nextstep.QuorumPresent:
+		f.Primary = o.leader
+	case nextstep.QuorumElsewhere:
+		f.Primary = o.servingPeer
+	}
+	if o.restoring != nil && !o.restoring.Serves {
+		f.Restoring = o.restoring
+	}
+	if o.major != nil && !o.major.Serves {
+		f.Major = o.major
+	}
+	return f
+}
+
+func (o observation) quorumState() nextstep.Quorum {
+	voters, votes := o.countVotes()
+	switch {
+	case o.partitioned:
+		return nextstep.QuorumElsewhere
+	case o.isOutOfService() && votes > voters/2:
+		return nextstep.QuorumElecting
+	case !o.hasView && (voters == 0 || votes > voters/2):
+		return nextstep.QuorumUnknown
+	case !o.hasView: // a learner never stands for election, and so never notices that its leader is gone
+		return nextstep.QuorumLost
+	case o.quorum, o.electing && votes > voters/2:
+		return nextstep.QuorumPresent
+	case votes > voters/2:
+		return nextstep.QuorumElecting
+	}
+	return nextstep.QuorumLost
+}
+
+// countVotes is [api.CountVoters]. A node that is out of service cannot ask etcd, and counts the members of the active site.
+func (o observation) countVotes() (voters, votes int) {
+	if !o.isOutOfService() {
+		return api.CountVoters(o.members)
+	}
+	local := slices.DeleteFunc(slices.Clone(o.members), func(m api.MemberStatus) bool { return m.Remote })
+	for i := range local {
+		local[i].Etcd = api.EtcdVoter
+	}
+	return api.CountVoters(local)
+}
+
+func (o observation) isOutOfService() bool {
+	return slices.ContainsFunc(o.members, func(m api.MemberStatus) bool { return m.Name == o.self && m.OutOfService != "" })
+}
+
+// findServingPeer returns the member that reports an open gate before a primary, or "".
+func findServingPeer(reports map[string]api.Report) string {
+	for name, r := range reports {
+		if r.Gate.AdmitsWriters() && r.Postgres.Role == api.Primary && !r.DataDir.IsAbsent() {
+			return name
+		}
+	}
+	return ""
+}
+
+// AddNextSteps completes the status of a node that has taken itself out of service, which has only the cause.
+func AddNextSteps(ctx context.Context, n *node.Node, s api.Status) api.Status {
+	self := api.MemberStatus{Name: n.Config.Name, Role: n.Config.Role, OutOfService: s.Conditions[0].Code}
+	if self.OutOfService == api.CodeDiskRolledBack {
+		s.Next = Status(ctx, n).Next
+	} else { // it is no member, so the others would not answer
+		s.Next = nextstep.Decide(nextstep.Facts{Self: self.Name, Members: []api.MemberStatus{self}})
+	}
+	s.ToDo = s.Next.Lines()
+	s.Conditions[0].Remedy = s.Next.String()
+	return s
+}

@@ -1,0 +1,94 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"pgha/api"
+	"pgha/internal/node/nextstep"
+)
+
+// describeOutage sets the outage of v, unless a primary serves.
+func describeOutage(o observation, f nextstep.Facts, v verdict) verdict {
+	v.health = api.NoLeader
+	switch {
+	case nextstep.IsSiteLost(o.members):
+		v.outage, v.text = api.CodeQuorumLost, "site "+o.sites.active+" does not answer: clients cannot write through this node"
+		v.durability = api.Promise{Mode: v.durability.Mode, Text: "the latest commits may be only in site " + o.sites.active}
+	case f.Quorum == nextstep.QuorumUnknown, f.Quorum == nextstep.QuorumElsewhere, o.isOutOfService():
+		return describeUnknown(o, v)
+	case f.Quorum == nextstep.QuorumElecting:
+		v.outage, v.text = api.CodeEtcdElection, "etcd is electing a leader: clients cannot write until it has one"
+	case f.Quorum == nextstep.QuorumLost:
+		return describeQuorumLoss(o, v)
+	case f.Restoring != nil:
+		v.outage = api.CodeRestoreRunning
+		v.text = fmt.Sprintf("%s %s on %s (started %s): clients are blocked until the database is verified",
+			o.restoring.What, progressVerb(o.restoring.Stopped), o.restoring.Node, o.restoring.Since.UTC().Format("15:04:05Z"))
+		if slices.Contains(unreachableNames(o.members, func(api.MemberStatus) bool { return true }), o.restoring.Node) {
+			v.text = o.restoring.Node + " does not answer; " + v.text
+		}
+	case f.Major != nil:
+		v.outage = api.CodeMajorUpgrade
+		v.text = fmt.Sprintf("%s %s on %s (started %s): clients wait until it finishes",
+			o.major, progressVerb(o.major.Stopped), o.major.Node, o.major.Since.UTC().Format("15:04:05Z"))
+	case o.unreachableLeader != "":
+		v.outage = api.CodePrimaryUnreachable
+		v.text = fmt.Sprintf("the primary %s does not answer: clients cannot write through this node", o.unreachableLeader)
+	case o.leader == "":
+		v.outage, v.text = api.CodeNoPrimary, "there is no primary: clients cannot write"
+	}
+	return v
+}
+
+func describeUnknown(o observation, v verdict) verdict {
+	v.health, v.outage = api.Unknown, api.CodeStateUnknown
+	v.durability = api.Promise{Mode: v.durability.Mode, Text: "not known, because this node cannot read the cluster's state"}
+	v.text = "this node cannot read the cluster's state"
+	if o.partitioned && o.hasView {
+		v.outage = api.CodeEtcdPartitioned
+		v.text = "this node's etcd is cut off from the etcd leader, so the cluster's state is unknown here"
+	}
+	return v
+}
+
+func describeQuorumLoss(o observation, v verdict) verdict {
+	voters, votes := api.CountVoters(o.members)
+	down := unreachableNames(o.members, api.MemberStatus.Voter)
+	v.outage = api.CodeQuorumLost
+	v.text = fmt.Sprintf("%s: %d of %d voters are not a quorum, so clients cannot write",
+		strings.Join(append(describeUnreachable(down), describeEtcdOutages(o.members)...), " and "), votes, voters)
+	if len(down) > voters/2 {
+		v.durability = api.Promise{Mode: v.durability.Mode,
+			Text: "unknown: this node has no quorum, and " + api.AndList(down) + " may have gone on without it"}
+	}
+	return v
+}
+
+// explainOutage puts the causes before the verdict, and lists the next steps before the other faults that may explain the outage.
+func explainOutage(o observation, v verdict) verdict {
+	var causes []string
+	for _, c := range v.conditions.With(api.LossCodes()...) {
+		causes = append(causes, c.Message)
+	}
+	v.text = strings.Join(append(causes, v.text), "; ")
+	var related api.Conditions
+	switch v.outage {
+	case api.CodeNoPrimary, api.CodePrimaryUnreachable:
+		related = slices.Concat(o.dates.unreachable(o.members), o.reported, o.problems.With(api.CodeMaintenance))
+		if reason := failoverBlocker(o); reason != "" && len(causes) == 0 && v.next[0].Action != api.StepWait {
+			v.text += "; no replica takes over: " + reason
+		}
+	case api.CodeStateUnknown:
+		related = o.reported.On(o.self)
+	}
+	v.todo = v.next.Lines()
+	for _, c := range related {
+		isAdvised := c.Code == api.CodeMemberUnreachable && len(v.next.On(c.Node)) > 0
+		if !isAdvised && !slices.Contains(v.todo, c.String()) {
+			v.todo = append(v.todo, c.String())
+		}
+	}
+	return v
+}

@@ -1,0 +1,158 @@
+package recoverymodel
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgha/api"
+)
+
+// walk follows status from one start, on every member that an operator could ask.
+type walk struct {
+	newest int
+	// commands has the most pgha commands from each finished state until a primary serves.
+	commands map[State]int
+	path     []State
+}
+
+func (w *walk) from(s State) (int, error) {
+	if n, isDone := w.commands[s]; isDone {
+		return n, nil
+	}
+	if slices.Contains(w.path, s) {
+		return 0, fmt.Errorf("the steps return to %+v", s)
+	}
+	w.path = append(w.path, s)
+	most := 0
+	for name := range reachable()[s] {
+		n, err := w.ask(s, name)
+		if err != nil {
+			return 0, fmt.Errorf("\n%s says %q: %w", name, reachable()[s][name].Lines(), err)
+		}
+		most = max(most, n)
+	}
+	w.path, w.commands[s] = w.path[:len(w.path)-1], most
+	return most, nil
+}
+
+func (w *walk) ask(s State, name string) (int, error) {
+	steps := reachable()[s][name]
+	step := s.choose(steps)
+	if step.Action == api.StepAskNode {
+		step = s.choose(reachable()[s][step.Node])
+	}
+	switch {
+	case s.isUnnoticed && s.count(func(m Member) bool { return m.power == off }) == 0:
+		return 0, nil // the cluster serves, and no member can tell it otherwise
+	case len(steps) == 0:
+		return 0, w.checkEnd(s)
+	case step.Action == api.StepProvideData && w.newest == noData:
+		return 0, nil
+	}
+	next, err := s.apply(step)
+	if err != nil {
+		return 0, err
+	}
+	if next.watermark < s.watermark && step.Loses == "" {
+		return 0, fmt.Errorf("%s loses commits unannounced", step.Command)
+	}
+	n, err := w.from(next)
+	if s.Primary == "" && step.Command != "" {
+		n++
+	}
+	return n, err
+}
+
+func (w *walk) checkEnd(s State) error {
+	if s.count(Member.votes) != len(s.Members) || s.Primary == "" || s.Standby == "" {
+		return fmt.Errorf("there is no step in %+v", s)
+	}
+	if got := s.member(s.Primary).data; got != w.newest {
+		return fmt.Errorf("the data ends at %d, although a copy reached %d", got, w.newest)
+	}
+	return nil
+}
+
+func TestStepsEndWithNewestData(t *testing.T) {
+	starts, byCommands, silent, failures := Starts(), map[int]int{}, 0, 0
+	for name, s := range starts {
+		if len(s.Reports()) == 0 {
+			silent++ // there is no status until a host is started, and that is another of the starts
+			continue
+		}
+		w := walk{newest: s.newestSurviving(), commands: map[State]int{}}
+		n, err := w.from(s)
+		if err != nil || n > 3 {
+			t.Errorf("%s: %d commands: %v", name, n, err)
+			failures++
+		}
+		if failures == 5 {
+			t.FailNow()
+		}
+		byCommands[n]++
+	}
+	t.Logf("%d starts, %d without a running host, %d states; starts by commands until a primary serves: %v",
+		len(starts), silent, len(reachable()), byCommands)
+}
+
+func TestSilentDataNodeIsNeverGivenUpUnasked(t *testing.T) {
+	for s, statuses := range reachable() {
+		for name, steps := range statuses {
+			for i, step := range steps {
+				for _, m := range s.Members {
+					isUnknown := !m.IsWitness && (m.power == off || m.power == lost || m.isUnmounted)
+					if step.Loses != "" && isUnknown && (!slices.Contains(step.IfLost, m.Name) || len(steps[:i].On(m.Name)) == 0) {
+						t.Fatalf("%s gives up %s: %+v in %+v", name, m.Name, steps, s)
+					}
+				}
+			}
+		}
+	}
+}
+
+func TestNoNodeIsErasedWithoutPrimary(t *testing.T) {
+	for s := range reachable() {
+		if s.Primary != "" {
+			continue
+		}
+		for name := range s.Reports() {
+			status := s.Status(name)
+			text := fmt.Sprint(status.ToDo, status.Conditions)
+			for _, command := range []string{"pgha reset", "pgha reinit", "pgha member replace"} {
+				if strings.Contains(text, command) {
+					t.Fatalf("%s advises %s in %+v: %s", name, command, s, text)
+				}
+			}
+			if s.count(func(m Member) bool { return !m.IsWitness && m.power == on && m.data == noData }) == 2 &&
+				(strings.Contains(status.Promise.Text, "every acknowledged") || !status.Conditions.Has(api.CodeDataMissing)) {
+				t.Fatalf("%s hides the missing data in %+v: %s; %s", name, s, status.Verdict, status.Promise.Text)
+			}
+		}
+	}
+}
+
+func TestUnknownFactLosesNothing(t *testing.T) {
+	forget := map[string]func(*api.Report){
+		"data":       func(r *api.Report) { r.DataDir, r.Postgres = api.DataDir{}, api.PostgresReport{} },
+		"repository": func(r *api.Report) { r.Repository = api.Repository{} },
+	}
+	for s := range reachable() {
+		for _, m := range s.Members {
+			if s.Primary != "" || m.IsWitness || m.power != on {
+				continue
+			}
+			for fact, apply := range forget {
+				reports := s.Reports()
+				r := reports[m.Name]
+				apply(&r)
+				reports[m.Name] = r
+				steps := s.evaluate(m.Name, reports).Next
+				if slices.ContainsFunc(steps, func(step api.NextStep) bool { return step.Loses != "" }) {
+					t.Fatalf("the %s of %s is unknown in %+v, and status says %q", fact, m.Name, s, steps.Lines())
+				}
+			}
+		}
+	}
+}
