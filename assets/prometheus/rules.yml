@@ -834,6 +834,8 @@ groups:
             or label_replace(ALERTS{alertname=~"PghaNodeDown|PghaMaintenanceForLong"}, "code", "member_unreachable", "", "")
             or label_replace(ALERTS{alertname=~"PghaNodeDown"}, "code", "address_lost", "", "")
             or label_replace(ALERTS{alertname=~"PghaPostgresDown|PghaMaintenanceForLong"}, "code", "postgres_stopped", "", "")
+            or label_replace(ALERTS{alertname=~"PghaPostgresDown"}, "code", "data_missing", "", "")
+            or label_replace(ALERTS{alertname=~"PghaPostgresDown"}, "code", "disk_unmounted", "", "")
             or label_replace(ALERTS{alertname=~"PghaReplicaNotStreaming|PghaPostgresDown"}, "code", "replica_diverged", "", "")
             or label_replace(ALERTS{alertname=~"PghaReplicaNotStreaming|PghaMaintenanceForLong"}, "code", "replica_not_streaming", "", "")
             or label_replace(ALERTS{alertname=~"PghaPromiseBroken|PghaMaintenanceForLong"}, "code", "replica_not_in_sync", "", "")

@@ -81,7 +81,7 @@ var networkFaults = []fault{
 			// The failover happens while this command waits for the old primary.
 			s, err := r.Status(timeoutContext(r.T, waitTimeout), r.replica)
 			r.must(err)
-			if strings.Contains(strings.Join(s.ToDo, "\n"), "no replica can take over") {
+			if strings.Contains(s.Verdict, "no replica can take over") {
 				r.Errorf("a status that began before the failover advises: %v", s.ToDo)
 			}
 			return func() { r.must(r.Host(r.primary).LinkUp()) }

@@ -74,7 +74,7 @@ func TestRemoteReplicaHasNewestData(t *testing.T) {
 	for _, host := range []string{"n1", "r1"} {
 		c.AwaitStatus(t, host, "the advice to move", func(s api.Status) bool {
 			todo := strings.Join(s.ToDo, "\n")
-			return strings.Contains(todo, advice) && !strings.Contains(todo, "--allow-data-loss")
+			return strings.Contains(todo, advice) && !strings.Contains(todo, "pgha failover")
 		})
 	}
 	c.MustFail(t, "n2", []string{"failover", "--yes"}, advice)

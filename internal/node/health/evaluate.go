@@ -112,7 +112,7 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	}
 	var first api.Conditions // no other remedy works without the address
 	if addrs, err := net.InterfaceAddrs(); err == nil {
-		first = lostAddress(n.Config.Name, n.Config.Address, addrs, len(reports) > 1)
+		first = lostAddress(n.Config.Name, n.Config.Address, addrs, o.servingPeer != "" && o.servingPeer != o.self)
 	}
 	if len(first) > 0 {
 		s.Next = slices.Insert(s.Next, 0, api.NextStep{Action: api.StepRepairHost, Node: o.self, Text: first[0].String()})

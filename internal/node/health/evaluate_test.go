@@ -190,7 +190,7 @@ func TestStatusWithoutPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		replica := api.Report{Postgres: api.PostgresReport{Role: api.Replica},
 			Gate: &api.GateReport{Status: gate.Status{Owner: "n1", Last: "n1"}}}
-		for leader, want := range map[string]string{"": "n2 is not in sync yet; bring back n1", "n2": "wait: a replica is promoted"} {
+		for leader, want := range map[string]string{"": "pgha failover --allow-data-loss n2", "n2": "wait: a replica is promoted"} {
 			w := node.World{Members: testMembers(), ViewReadAt: time.Now(),
 				View: patroni.ClusterView{Leader: leader, Sync: patroni.SyncState{Leader: "n1"}}}
 			s := Evaluate(t.Context(), newNodeN2(true), w, map[string]api.Report{"n2": replica, "w": {}})

@@ -77,8 +77,8 @@ func caNotes(w node.World, trusted []api.CAReport, now time.Time) api.Conditions
 	return nil
 }
 
-// lostAddress reports a host that no longer has the node's address. Rejoining is advised only if other members
-// answer: without them, a reset may destroy the cluster.
+// lostAddress reports a host that no longer has the node's address. Rejoining is advised only if another member is the
+// primary: otherwise a reset may destroy the cluster.
 func lostAddress(name string, own netip.Addr, have []net.Addr, others bool) api.Conditions {
 	var now []string
 	for _, a := range have {

@@ -77,8 +77,11 @@ func explainOutage(o observation, v verdict) verdict {
 	switch v.outage {
 	case api.CodeNoPrimary, api.CodePrimaryUnreachable:
 		related = slices.Concat(o.dates.unreachable(o.members), o.reported, o.problems.With(api.CodeMaintenance))
+		if o.paused {
+			related = append(related, v.conditions.With(api.CodePostgresStopped)...)
+		}
 		if reason := failoverBlocker(o); reason != "" && len(causes) == 0 && v.next[0].Action != api.StepWait {
-			v.text += "; no replica takes over: " + reason
+			v.text += "; no replica can take over: " + reason
 		}
 	case api.CodeStateUnknown:
 		related = o.reported.On(o.self)

@@ -41,9 +41,9 @@ func TestAssessWithSites(t *testing.T) {
 		"witness is left": {func(o *observation) { down(o, 0, 1); o.leader = "" }, api.NoLeader, "run on r1: pgha site move"},
 		"both disks rolled back": {func(o *observation) {
 			o.leader, o.members[0].Postgres, o.members[0].LacksCommits, o.members[1].LacksCommits = "", api.Replica, true, true
-		}, api.NoLeader, "r1 in site west has commits that n1 lacks: run systemctl stop pgha on n1 and n2, then on r1: pgha site move"},
+		}, api.NoLeader, "run systemctl stop pgha on n1 and n2, then on r1: pgha site move"},
 		"remote node is ahead": {func(o *observation) { down(o, 0); o.leader, o.members[1].Sync, o.members[3].LSN = "", false, 1 },
-			api.NoLeader, "if it is lost for good: r1 in site west has commits that n2 lacks"},
+			api.NoLeader, "r1 in site west has the newest data; only if n1 is lost for good"},
 		"sealed": {func(o *observation) { down(o, 3); o.leader, o.sites.sealedBy = "", "r1" }, api.NoLeader,
 			"pgha site move --allow-data-loss"},
 	} {

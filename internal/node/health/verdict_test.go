@@ -11,11 +11,12 @@ import (
 )
 
 func healthyObservation() observation {
-	return observation{quorum: true, hasView: true, leader: "n1", lastPrimary: "n1", maxLag: 1 << 20, members: []api.MemberStatus{
-		{Name: "n1", Role: cluster.RoleData, Reachable: true, Postgres: api.Primary, State: "running", Etcd: api.EtcdVoter},
-		{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, State: "streaming", Sync: true, Etcd: api.EtcdVoter},
-		{Name: "w", Role: cluster.RoleWitness, Reachable: true, Etcd: api.EtcdVoter},
-	}}
+	return observation{self: "n1", quorum: true, hasView: true, leader: "n1", lastPrimary: "n1", maxLag: 1 << 20,
+		members: []api.MemberStatus{
+			{Name: "n1", Role: cluster.RoleData, Reachable: true, Postgres: api.Primary, State: "running", Etcd: api.EtcdVoter},
+			{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, State: "streaming", Sync: true, Etcd: api.EtcdVoter},
+			{Name: "w", Role: cluster.RoleWitness, Reachable: true, Etcd: api.EtcdVoter},
+		}}
 }
 
 func TestAssess(t *testing.T) {
@@ -30,7 +31,7 @@ func TestAssess(t *testing.T) {
 	}{
 		{"all is well", func(o *observation) {}, api.Healthy, true, "survivable now", "", true},
 		{"the state cannot be read", func(o *observation) { o.hasView = false }, api.Unknown, false, "cannot read", "another", false},
-		{"etcd is of no use here", func(o *observation) { o.hasView = false; o.problems = reportedBy("n1", "etcd: its data is damaged") },
+		{"etcd is of no use here", func(o *observation) { o.hasView = false; o.reported = reportedBy("n1", "etcd: its data is damaged") },
 			api.Unknown, false, "cannot read", "its data is damaged", false},
 		{"no majority", func(o *observation) { o.quorum = false; o.members[1].Reachable = false; o.members[2].Reachable = false },
 			api.NoLeader, false, "n2 and w do not answer: 1 of 3 voters are not a quorum", "n2, w", false},
@@ -44,7 +45,7 @@ func TestAssess(t *testing.T) {
 			o.hasView = false
 			o.members = o.members[:2]
 			o.members[0].Reachable, o.members[1].Etcd = false, api.EtcdLearner
-		}, api.NoLeader, false, "n1 does not answer: 0 of 1 voters", "are down: n1", false},
+		}, api.NoLeader, false, "n1 does not answer: 0 of 1 voters", "bring back n1", false},
 		{"no primary", func(o *observation) { o.leader = ""; o.members[0].Postgres = "" },
 			api.NoLeader, false, "no primary", "logs patroni", false},
 		{"no primary, and its host is gone", func(o *observation) { o.leader = ""; o.members[0].Reachable = false },
@@ -57,11 +58,11 @@ func TestAssess(t *testing.T) {
 			false, "no primary", "no replica is promoted: pgha resume", false},
 		{"no primary, and the replica was not in sync",
 			func(o *observation) { o.leader, o.members[0].Reachable, o.members[1].Sync = "", false, false },
-			api.NoLeader, false, "no primary", "no replica can take over: n2 is not in sync yet; bring back n1; if it is lost for good: pgha failover", false},
+			api.NoLeader, false, "no replica can take over: n2 is not in sync yet", "only if n1 is lost for good", false},
 		{"no primary, and the replica is in maintenance", func(o *observation) {
 			o.leader, o.members[0].Reachable, o.members[1].Maintenance = "", false, &cluster.Maintenance{}
 			o.problems = api.Conditions{api.CodeMaintenance.New("n2 is in maintenance", "leave")}
-		}, api.NoLeader, false, "no primary", "n2 is in maintenance: leave\nno replica can take over: n2 is in maintenance; bring back n1", false},
+		}, api.NoLeader, false, "no replica can take over: n2 is in maintenance", "run on n2: pgha maintenance leave n2", false},
 		{"no primary, and the replica is being promoted", func(o *observation) {
 			o.leader, o.promoting, o.members[0].Reachable, o.members[1].Sync = "", "n2", false, false
 		}, api.NoLeader, false, "no primary", "wait: a replica is promoted automatically", false},
@@ -75,10 +76,10 @@ func TestAssess(t *testing.T) {
 		}, api.NoLeader, false, "no primary", "n2 has every acknowledged commit; if it is not promoted", false},
 		{"the replica's disk was rolled back", func(o *observation) {
 			o.leader, o.members[0].Reachable, o.members[1].LacksCommits = "", false, true
-		}, api.NoLeader, false, "no primary", "no replica can take over: n2 lacks acknowledged commits", false},
+		}, api.NoLeader, false, "no replica can take over: n2 lacks acknowledged commits", "pgha failover --allow-data-loss n2", false},
 		{"the primary's disk was rolled back", func(o *observation) {
 			o.leader, o.members[0].Postgres, o.members[0].LacksCommits, o.members[1].Reachable = "", api.Replica, true, false
-		}, api.NoLeader, false, "no primary", "n1 lacks acknowledged commits", false},
+		}, api.NoLeader, false, "no primary", "give up the commits that n1 lacks", false},
 		{"no primary yet", func(o *observation) { o.leader, o.lastPrimary, o.members = "", "", o.members[:1] },
 			api.NoLeader, false, "no primary", "wait: ", false},
 		{"primary silent, paused", func(o *observation) {
@@ -93,7 +94,7 @@ func TestAssess(t *testing.T) {
 		{"primary silent, replica behind", func(o *observation) {
 			o.leader, o.unreachableLeader = "", "n1"
 			o.members[0].Reachable, o.members[0].Postgres, o.members[1].Sync = false, "", false
-		}, api.NoLeader, false, "n1 does not answer", "no replica can take over: n2 is not in sync yet", false},
+		}, api.NoLeader, false, "no replica can take over: n2 is not in sync yet", "bring back n1", false},
 		{"replica lost", func(o *observation) { o.members[1].Reachable = false }, api.Degraded, false,
 			"n2 does not answer; the loss of n1 or w is not covered: etcd would lose", "bring back n2", false},
 		{"witness lost", func(o *observation) { o.members[2].Reachable = false }, api.Degraded, false,
@@ -105,8 +106,9 @@ func TestAssess(t *testing.T) {
 		{"the witness's etcd is refused, and the replica lost", func(o *observation) {
 			o.quorum, o.members[1].Reachable = false, false
 			o.members[2].EtcdAway, o.reported = api.EtcdStopped, reportedBy(o.members[2].Name, "etcd: no space")
+			o.reported[0].Code = api.CodeEtcd
 		}, api.NoLeader, false,
-			"n2 does not answer and etcd on w does not run: 1 of 3 voters are not a quorum", "are down: n2\nw: etcd: no space", false},
+			"n2 does not answer and etcd on w does not run: 1 of 3 voters are not a quorum", "systemctl start pgha\nw: etcd: no space", false},
 		{"cut off from etcd's leader", func(o *observation) { o.quorum, o.partitioned, o.members[2].Reachable = false, true, false },
 			api.Unknown, false, "this node's etcd is cut off from the etcd leader", "fix the link between this node and w", false},
 		{"cut off from etcd's leader alone", func(o *observation) { o.quorum, o.partitioned = false, true },

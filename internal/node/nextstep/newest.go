@@ -141,7 +141,7 @@ func promote(f Facts, holder api.MemberStatus) choice {
 		c.reason = "the backup repository has commits that " + holder.Name + " lacks, and a failover would not replay them"
 		return c
 	case holder.Maintenance != nil:
-		return choice{NextStep: run(holder.Name, "pgha maintenance leave "+holder.Name), reason: holder.Unfit(holder.Name)}
+		return leaveMaintenance(holder)
 	case holder.Unfit("") != "":
 		return choice{NextStep: api.NextStep{Action: api.StepRepairHost, Node: holder.Name},
 			reason: holder.Name + " has the newest data, but " + holder.Unfit("it") + ": see pgha doctor there"}
@@ -149,6 +149,10 @@ func promote(f Facts, holder api.MemberStatus) choice {
 	c := choice{NextStep: run(holder.Name, "pgha failover --allow-data-loss "+holder.Name)}
 	c.Loses = "the commits that " + holder.Name + " lacks"
 	return c
+}
+
+func leaveMaintenance(m api.MemberStatus) choice {
+	return choice{NextStep: run(m.Name, "pgha maintenance leave "+m.Name), reason: m.Unfit(m.Name)}
 }
 
 // startGeneration recovers the cluster's state on m, without all other members.
@@ -179,8 +183,7 @@ func startGeneration(f Facts, m api.MemberStatus) choice {
 // restore fills the data directory of m from its repository. That needs a quorum, without the nodes that have older data.
 func restore(f Facts, m api.MemberStatus) choice {
 	if m.DataDir.State == api.DataDirUnmounted {
-		return choice{NextStep: api.NextStep{Action: api.StepMountDisk, Node: m.Name},
-			reason: fmt.Sprintf("if the disk is lost, mount an empty one at %s on %s, for the restore", m.DataDir.Path, m.Name)}
+		return choice{NextStep: mountDisk(m), reason: "if the disk of " + m.Name + " is lost, the backups can be restored onto an empty one"}
 	}
 	older := f.membersWhere(func(other api.MemberStatus) bool { return isInService(other) && hasData(other) })
 	voters, votes := api.CountVoters(f.Members)
@@ -192,6 +195,9 @@ func restore(f Facts, m api.MemberStatus) choice {
 			c.reason = reason + ", and their restore needs a quorum"
 		}
 		return c
+	}
+	if m.Maintenance != nil {
+		return leaveMaintenance(m)
 	}
 	c := choice{NextStep: run(m.Name, "pgha restore --to latest"), reason: reason}
 	c.StopFirst, c.Loses = names(older), "the commits that were not archived"

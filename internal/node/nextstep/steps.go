@@ -31,7 +31,8 @@ func StartHosts(nodes ...string) (steps api.NextSteps) {
 }
 
 func mountDisk(m api.MemberStatus) api.NextStep {
-	return api.NextStep{Action: api.StepMountDisk, Node: m.Name, Text: fmt.Sprintf("mount the disk at %s on %s", m.DataDir.Path, m.Name)}
+	text := fmt.Sprintf("mount the disk at %s on %s; if it is lost for good, mount an empty one there", m.DataDir.Path, m.Name)
+	return api.NextStep{Action: api.StepMountDisk, Node: m.Name, Text: text}
 }
 
 func repairPostgres(m api.MemberStatus) api.NextStep {

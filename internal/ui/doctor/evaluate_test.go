@@ -152,7 +152,7 @@ func TestPrint(t *testing.T) {
 	Print(&b, Evaluate(o), false)
 	const want = `CRITICAL: w is unreachable: its host or network is down [members]
      While a node is down, the cluster may not survive another failure.
-  -> start the host w or fix its network; if it is lost for good: pgha member replace w
+  -> start the host w
 CRITICAL: n1 and n2: the disk of PostgreSQL, pgha, logs (/var/lib/pgha) has 1.0 GB left of 100.0 GB [disk-space]
      PostgreSQL stops when its disk is full, and etcd does too.
   -> on n1 and n2: du -axh --max-depth=2 /var/lib/pgha | sort -h | tail

@@ -120,6 +120,7 @@ func healthyNode(o *Observation, m cluster.Member) *Facts {
 
 // makeUnreachable simulates a stopped daemon if hostUp is true, and a lost host otherwise.
 func (o *Observation) makeUnreachable(name string, hostUp bool) {
+	o.Status.Next = append(o.Status.Next, api.NextStep{Text: "start the host " + name})
 	delete(o.Nodes, name)
 	o.NodeErrors[name] = "connection refused"
 	for i := range o.Status.Members {

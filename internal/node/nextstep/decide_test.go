@@ -1,0 +1,85 @@
+package nextstep
+
+import (
+	"strings"
+	"testing"
+
+	"pgha/api"
+	"pgha/internal/gate"
+	"pgha/internal/model/cluster"
+	"pgha/internal/pg/datacheck"
+)
+
+func healthyFacts() Facts {
+	dataNode := func(name, role string) api.MemberStatus {
+		return api.MemberStatus{Name: name, Role: cluster.RoleData, Reachable: true, Etcd: api.EtcdVoter, Postgres: role, Timeline: 1, LSN: 100,
+			DataDir: api.DataDir{State: api.DataDirPresent}, Repository: api.Repository{State: api.RepositoryRestorable, Timeline: 1, LSN: 50}}
+	}
+	return Facts{Self: "n2", Quorum: QuorumPresent, Primary: "n1", SyncLeader: "n1", Commits: gate.Commits{Last: "n1"},
+		Members: []api.MemberStatus{dataNode("n1", api.Primary), dataNode("n2", api.Replica),
+			{Name: "w", Role: cluster.RoleWitness, Reachable: true, Etcd: api.EtcdVoter}}}
+}
+
+// TestDecide has the states that tests/recoverymodel does not enumerate.
+func TestDecide(t *testing.T) {
+	type member = *api.MemberStatus
+	damage := api.DataState{Damage: []datacheck.Finding{{Kind: datacheck.KindTable}}}
+	silence := func(m member) { *m = api.MemberStatus{Name: m.Name, Role: m.Role, Etcd: m.Etcd} }
+	losePrimary := func(f *Facts) {
+		f.Primary, f.FailoverBlocker = "", "n2 is not in sync yet"
+		silence(&f.Members[0])
+	}
+	for name, c := range map[string]struct {
+		change func(f *Facts, n1, n2 member)
+		want   string
+	}{
+		"healthy":         {func(*Facts, member, member) {}, ""},
+		"damaged replica": {func(_ *Facts, _, n2 member) { n2.Data = damage }, "run n1 pgha recover data"},
+		"damaged primary": {func(_ *Facts, n1, _ member) { n1.Data = damage }, "run n1 pgha recover data"},
+		"both damaged":    {func(_ *Facts, n1, n2 member) { n1.Data, n2.Data = damage, damage }, "choose_backup n1"},
+		"damaged primary, silent replica": {func(_ *Facts, n1, n2 member) { n1.Data = damage; silence(n2) },
+			"start_host n2; choose_backup n1"},
+		"damaged primary, diverged replica": {func(_ *Facts, n1, n2 member) { n1.Data, n2.Astray, n2.NotStreaming = damage, "forked", true },
+			"choose_backup n1"},
+		"damaged primary, replica without etcd": {func(_ *Facts, n1, n2 member) {
+			n1.Data, n2.OutOfService, n2.Postgres = damage, api.CodeEtcdDataLost, ""
+		}, "choose_backup n1"},
+		"paused, diverged replica":          {func(f *Facts, _, n2 member) { f.Paused, n2.Astray = true, "forked" }, "run n1 pgha resume"},
+		"only the primary's daemon is down": {func(_ *Facts, n1, _ member) { n1.Reachable = false }, "start_host n1"},
+		"a join has stopped": {func(_ *Facts, _, n2 member) { silence(n2); n2.Waiting = "joining" },
+			"start_host n2; run n1 pgha member remove n2"},
+		"the replica is starting": {func(f *Facts, _, n2 member) { losePrimary(f); n2.Postgres = "" }, "start_host n1; wait"},
+		"the replica cannot start": {func(f *Facts, _, n2 member) { losePrimary(f); n2.Postgres, n2.StartFailure = "", "PANIC" },
+			"start_host n1; repair_host n2; run n2 pgha restore --to latest"},
+		"no data, in maintenance": {func(f *Facts, _, n2 member) {
+			losePrimary(f)
+			n2.Postgres, n2.DataDir.State, n2.Maintenance = "", api.DataDirMissing, &cluster.Maintenance{}
+		}, "start_host n1; run n2 pgha maintenance leave n2"},
+		"only the lost node could settle etcd's data": {func(f *Facts, _, n2 member) { losePrimary(f); n2.EtcdUnsure = true },
+			"start_host n1; run n2 pgha recover quorum --allow-data-loss"},
+		"a wrong clock hides the primary": {func(f *Facts, _, _ member) {
+			losePrimary(f)
+			f.LockedOut, f.Obstacles = []string{"n1"}, api.Conditions{{Node: "n2"}}
+		}, "repair_host n2; ask_node n1"},
+		"cut off": {func(f *Facts, _, _ member) { losePrimary(f); f.Quorum = QuorumElsewhere }, "wait; ask_node w"},
+		"replaced": {func(_ *Facts, _, n2 member) { n2.OutOfService = api.CodeGenerationReplaced },
+			"run n2 pgha reset; run n2 pgha recover quorum --overrule"},
+		"a stopped restore": {func(f *Facts, _, _ member) {
+			f.Restoring = &api.Restoring{Node: "n1", Stopped: true, GoOn: "pgha restore"}
+		},
+			"run n1 pgha restore"},
+	} {
+		f := healthyFacts()
+		c.change(&f, &f.Members[0], &f.Members[1])
+		var steps []string
+		for _, step := range Decide(f) {
+			steps = append(steps, strings.TrimSpace(string(step.Action)+" "+step.Node+" "+step.Command))
+			if step.Text == "" || !strings.Contains(step.Text, step.Command) {
+				t.Errorf("%s: the text %q lacks the command %q", name, step.Text, step.Command)
+			}
+		}
+		if got := strings.Join(steps, "; "); got != c.want {
+			t.Errorf("%s: %s, want %s", name, got, c.want)
+		}
+	}
+}
