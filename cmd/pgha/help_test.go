@@ -70,7 +70,7 @@ func TestLegacyTopicNames(t *testing.T) {
 		"docs/runbooks/switchover.md#switching-automatic-failover-off-for-a-while": "pgha pause",
 		"docs/runbooks/witness-lost.md":                                            "pgha member replace",
 		"checksums":                                                                "pg_checksums --enable",
-		"one-node-after-power-cut":                                                 "start one of the other hosts",
+		"one-node-after-power-cut":                                                 "Start the other hosts",
 		"operators-guide":                                                          "# Cluster health",
 		"restored-vm":                                                              "pgha reset --force",
 		"rotate-ca":                                                                "pgha rotate ca --sign",

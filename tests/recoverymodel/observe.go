@@ -125,5 +125,6 @@ func (s State) evaluate(name string, reports map[string]api.Report) api.Status {
 	}
 	file := config.File{Name: name, Address: netip.MustParseAddr("127.0.0.1")}
 	host := node.Host{Etcd: etcdStatus, Generation: func() uint64 { return 1 }}
-	return health.Evaluate(context.Background(), node.New(config.Paths{}, file, config.State{}, slog.New(slog.DiscardHandler), host), w, reports)
+	n := node.New(config.Paths{}, file, config.State{}, slog.New(slog.DiscardHandler), host)
+	return health.Evaluate(context.Background(), n, w, reports)
 }

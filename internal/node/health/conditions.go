@@ -129,7 +129,8 @@ func topologyConditions(o observation) api.Conditions {
 // unreachableMembers returns a condition for each member whose daemon does not answer. They share one line.
 func unreachableMembers(members []api.MemberStatus) (out api.Conditions) {
 	for _, step := range nextstep.StartHosts(unreachableNames(members, func(api.MemberStatus) bool { return true })...) {
-		out = append(out, api.CodeMemberUnreachable.New(step.Node+" does not answer", nextstep.StartRemedy).On(step.Node).ShownAs(step.Text))
+		c := api.CodeMemberUnreachable.New(step.Node+" does not answer", nextstep.StartRemedy)
+		out = append(out, c.On(step.Node).ShownAs(step.Text))
 	}
 	return out
 }

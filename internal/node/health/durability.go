@@ -159,7 +159,8 @@ func replicationDurability(o observation) api.Promise {
 }
 
 func isDataMissingEverywhere(members []api.MemberStatus) bool {
-	answering := slices.DeleteFunc(slices.Clone(members), func(m api.MemberStatus) bool { return m.Role != cluster.RoleData || !m.Reachable })
+	answering := slices.DeleteFunc(slices.Clone(members),
+		func(m api.MemberStatus) bool { return m.Role != cluster.RoleData || !m.Reachable })
 	return len(answering) > 0 && !slices.ContainsFunc(answering, func(m api.MemberStatus) bool { return !m.DataDir.IsAbsent() })
 }
 

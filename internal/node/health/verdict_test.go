@@ -14,7 +14,8 @@ func healthyObservation() observation {
 	return observation{self: "n1", quorum: true, hasView: true, leader: "n1", lastPrimary: "n1", maxLag: 1 << 20,
 		members: []api.MemberStatus{
 			{Name: "n1", Role: cluster.RoleData, Reachable: true, Postgres: api.Primary, State: "running", Etcd: api.EtcdVoter},
-			{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, State: "streaming", Sync: true, Etcd: api.EtcdVoter},
+			{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, State: "streaming",
+				Sync: true, Etcd: api.EtcdVoter},
 			{Name: "w", Role: cluster.RoleWitness, Reachable: true, Etcd: api.EtcdVoter},
 		}}
 }

@@ -12,8 +12,9 @@ import (
 
 func healthyFacts() Facts {
 	dataNode := func(name, role string) api.MemberStatus {
-		return api.MemberStatus{Name: name, Role: cluster.RoleData, Reachable: true, Etcd: api.EtcdVoter, Postgres: role, Timeline: 1, LSN: 100,
-			DataDir: api.DataDir{State: api.DataDirPresent}, Repository: api.Repository{State: api.RepositoryRestorable, Timeline: 1, LSN: 50}}
+		return api.MemberStatus{Name: name, Role: cluster.RoleData, Reachable: true, Etcd: api.EtcdVoter, Postgres: role,
+			Timeline: 1, LSN: 100, DataDir: api.DataDir{State: api.DataDirPresent},
+			Repository: api.Repository{State: api.RepositoryRestorable, Timeline: 1, LSN: 50}}
 	}
 	return Facts{Self: "n2", Quorum: QuorumPresent, Primary: "n1", SyncLeader: "n1", Commits: gate.Commits{Last: "n1"},
 		Members: []api.MemberStatus{dataNode("n1", api.Primary), dataNode("n2", api.Replica),
@@ -23,7 +24,7 @@ func healthyFacts() Facts {
 // TestDecide has the states that tests/recoverymodel does not enumerate.
 func TestDecide(t *testing.T) {
 	type member = *api.MemberStatus
-	damage := api.DataState{Damage: []datacheck.Finding{{Kind: datacheck.KindTable}}}
+	damage := api.DataState{Damage: []datacheck.Finding{{Fault: datacheck.MissingFile}}}
 	silence := func(m member) { *m = api.MemberStatus{Name: m.Name, Role: m.Role, Etcd: m.Etcd} }
 	losePrimary := func(f *Facts) {
 		f.Primary, f.FailoverBlocker = "", "n2 is not in sync yet"
@@ -39,8 +40,9 @@ func TestDecide(t *testing.T) {
 		"both damaged":    {func(_ *Facts, n1, n2 member) { n1.Data, n2.Data = damage, damage }, "choose_backup n1"},
 		"damaged primary, silent replica": {func(_ *Facts, n1, n2 member) { n1.Data = damage; silence(n2) },
 			"start_host n2; choose_backup n1"},
-		"damaged primary, diverged replica": {func(_ *Facts, n1, n2 member) { n1.Data, n2.Astray, n2.NotStreaming = damage, "forked", true },
-			"choose_backup n1"},
+		"damaged primary, diverged replica": {func(_ *Facts, n1, n2 member) {
+			n1.Data, n2.Astray, n2.NotStreaming = damage, "forked", true
+		}, "choose_backup n1"},
 		"damaged primary, replica without etcd": {func(_ *Facts, n1, n2 member) {
 			n1.Data, n2.OutOfService, n2.Postgres = damage, api.CodeEtcdDataLost, ""
 		}, "choose_backup n1"},

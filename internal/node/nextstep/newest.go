@@ -122,7 +122,8 @@ func hasMore(archive, holder api.MemberStatus) bool {
 func reachRepository(f Facts) api.NextSteps {
 	for _, m := range f.Members {
 		if m.Repository.State == api.RepositoryUnreachable && !m.Remote {
-			text := fmt.Sprintf("let %s reach the backup repository, which may have the newest commits%s", m.Name, api.Paren(m.Repository.Problem))
+			text := fmt.Sprintf("let %s reach the backup repository, which may have the newest commits%s",
+				m.Name, api.Paren(m.Repository.Problem))
 			return api.NextSteps{{Action: api.StepReachRepository, Node: m.Name, Text: text}}
 		}
 	}

@@ -200,12 +200,12 @@ func TestDecideFailover(t *testing.T) {
 		{"another node has the commits", func(o *failoverObservation) {
 			o.commits.Standbys = []string{"n3"}
 			o.members = append(o.members, api.MemberStatus{Name: "n3", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica})
-		}, api.FailoverRequest{Target: "n2"}, "", "n3 has every acknowledged commit: pgha failover n3"},
+		}, api.FailoverRequest{Target: "n2"}, "", "n3 has every acknowledged commit"},
 		{"a remote node has them", func(o *failoverObservation) {
 			o.members[1].LacksCommits = true
 			o.members = append(o.members,
 				api.MemberStatus{Name: "r1", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, Remote: true, Site: "west"})
-		}, api.FailoverRequest{}, "", "r1 in site west has commits that n2 lacks: run systemctl stop pgha on n2, then on r1: pgha site move"},
+		}, api.FailoverRequest{}, "", "r1 has commits that n2 lacks"},
 		{"asynchronous", func(o *failoverObservation) { o.commits = gate.Commits{Last: "n1", Async: true} },
 			api.FailoverRequest{}, "", "had not sent: a known lag of 100 B"},
 		{"it was the last primary itself", func(o *failoverObservation) { o.commits.Last, o.commits.Standbys = "n2", nil },
