@@ -72,7 +72,7 @@ func TestLegacyTopicNames(t *testing.T) {
 		"checksums":                                                                "pg_checksums --enable",
 		"one-node-after-power-cut":                                                 "Start the other hosts",
 		"operators-guide":                                                          "# Cluster health",
-		"restored-vm":                                                              "pgha reset --force",
+		"restored-vm":                                                              "status gives the steps",
 		"rotate-ca":                                                                "pgha rotate ca --sign",
 		"rotate-secrets":                                                           "pgha rotate passwords",
 		"wiped-disk":                                                               "pgha member replace",

@@ -116,7 +116,7 @@ func TestUnreachableMembersWithoutQuorum(t *testing.T) {
 	o.makeUnreachable("w", false)
 	o.makeUnreachable("n2", false)
 	o.Status.Conditions = append(o.Status.Conditions, api.CodeQuorumLost.New("no quorum", ""))
-	if got := decideMembers(o).command; !strings.Contains(got, "pgha status") || strings.Contains(got, "member replace") {
+	if got := decideMembers(o).command; got != o.Status.Next.String() {
 		t.Errorf("the remedy is %q", got)
 	}
 }
