@@ -201,6 +201,8 @@ const (
 	CodeBackupState          Code = "backup_state"
 	CodeBackupHeartbeat      Code = "backup_heartbeat"
 	CodeRecoveryBundle       Code = "recovery_bundle"
+	CodeRivalGeneration      Code = "rival_generation"
+	CodeArchiveConflict      Code = "archive_conflict"
 	CodeRestore              Code = "restore"
 	CodeDataLayout           Code = "data_layout"
 	CodeScratchServers       Code = "scratch_servers"
@@ -419,6 +421,8 @@ var componentCodes = []CodeInfo{
 	warning(CodeBackupState, "storing the cluster's state with a backup").label("cluster's state beside the backup").title("cluster state backup"),
 	warning(CodeBackupHeartbeat, "writing the periodic commit for point-in-time recovery").label("heartbeat for backups"),
 	warning(CodeRecoveryBundle, "refreshing the recovery bundle"),
+	critical(CodeRivalGeneration, "a recovered copy of a node has written to the backup repository"),
+	critical(CodeArchiveConflict, "the archive has other WAL under the name of the primary's next file"),
 	warning(CodeRestore, "following a restore"),
 	warning(CodeDataLayout, "listing the directories of the database").label("parts of the database").title("data layout"),
 	warning(CodeScratchServers, "removing temporary servers").title("temporary instances"),

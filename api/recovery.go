@@ -23,6 +23,19 @@ type RecoverRequest struct {
 	AllowDataLoss bool `json:"allow_data_loss,omitempty"`
 	// Older restores the snapshot even if a newer snapshot is available.
 	Older bool `json:"older,omitempty"`
+	// Detach makes this node a copy that shares nothing with the original cluster.
+	Detach     bool             `json:"detach,omitzero"`
+	Repository RepositoryChoice `json:"repository,omitzero"`
+}
+
+// RepositoryChoice says how a new generation treats what others have written to the backup repository.
+type RepositoryChoice struct {
+	// TakeOver proceeds although another node may still write to the repository. That node's cluster then stops.
+	TakeOver bool `json:"take_over,omitzero"`
+	// Overrule replaces a later generation, whose commits are lost.
+	Overrule bool `json:"overrule,omitzero"`
+	// NoReplay gives up the archived commits that this node lacks.
+	NoReplay bool `json:"no_replay,omitzero"`
 }
 
 // RecoverySource describes a data node as the source of a new generation. Text is empty if that is unknown.
@@ -50,6 +63,9 @@ type RecoverPlan struct {
 	Holds      string        `json:"holds"`      // human-readable form of Complete
 	Snapshot   *SnapshotInfo `json:"snapshot,omitempty"`
 	Warnings   []string      `json:"warnings,omitempty"`
+	// Repository says what the backup repository holds, and what the recovery does about it.
+	Repository []string `json:"repository,omitempty"`
+	Detached   bool     `json:"detached,omitempty"`
 }
 
 // Plan returns the human-readable form of p, including the checks that only the operator can make.
@@ -63,7 +79,13 @@ func (p RecoverPlan) Plan() Plan {
 		Title: fmt.Sprintf("Start generation %d of cluster %q on %s, from %s", p.Generation, p.Cluster, p.Node, from),
 		Steps: []string{"Data: " + p.Holds + "."},
 	}
-	if len(p.Lost) > 0 {
+	out.Steps = append(out.Steps, p.Repository...)
+	if p.Detached {
+		out.Title += ", as a detached copy"
+		out.Steps = append(out.Steps, "The copy loses its backup settings, floating address, notification targets and strict mode.",
+			"Its subscriptions, foreign servers and scheduled jobs are disconnected. The original's nodes never learn of it.")
+		out.Warning = "This cannot be undone: run it only on a copy of a host."
+	} else if len(p.Lost) > 0 {
 		out.Steps = append(out.Steps,
 			fmt.Sprintf("Lost: %s. These nodes are permanently removed from the member list; to return, "+
 				"they must be reset and join again.", strings.Join(p.Lost, ", ")))
@@ -84,7 +106,7 @@ type RecoverResult struct {
 	Lost       []string `json:"lost"`
 	Snapshot   string   `json:"snapshot,omitempty"` // snapshot of the previous state
 	OldEtcd    string   `json:"old_etcd"`           // new path of the old etcd directory
-	Leader     string   `json:"leader,omitempty"`   // "" = none before the timeout
+	Leader     string   `json:"leader,omitempty"`   // "" if the node has no usable data
 }
 
 // PlanRecovery previews a recovery.

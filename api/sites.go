@@ -11,6 +11,8 @@ import (
 type SiteMoveRequest struct {
 	// AllowDataLoss permits a forced move if the primary's site does not answer.
 	AllowDataLoss bool `json:"allow_data_loss,omitempty"`
+	// Repository applies to a forced move.
+	Repository RepositoryChoice `json:"repository,omitzero"`
 }
 
 // SiteMoveResult is the result of a [SiteMoveRequest].

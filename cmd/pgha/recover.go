@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -16,6 +17,21 @@ import (
 
 var allowLossFlag = &cli.BoolFlag{Name: "allow-data-loss", Usage: "continue even if acknowledged commits may be lost"}
 
+var detachFlag = &cli.BoolFlag{Name: "detach", Usage: "on a test copy of a VM: start a copy that shares nothing with the original"}
+
+// generationFlags returns the flags of a command that starts a generation.
+func generationFlags(own ...cli.Flag) []cli.Flag {
+	return slices.Concat([]cli.Flag{allowLossFlag}, own, []cli.Flag{
+		&cli.BoolFlag{Name: "take-over", Usage: "do not check for another writer to the backup repository; its cluster then stops"},
+		&cli.BoolFlag{Name: "overrule", Usage: "replace a later generation, and lose its commits"},
+		&cli.BoolFlag{Name: "no-replay", Usage: "give up the archived commits that this node lacks"},
+	}, operationFlags)
+}
+
+func repositoryChoice(c *cli.Context) api.RepositoryChoice {
+	return api.RepositoryChoice{TakeOver: c.Bool("take-over"), Overrule: c.Bool("overrule"), NoReplay: c.Bool("no-replay")}
+}
+
 func recoverCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "recover",
@@ -25,8 +41,8 @@ func recoverCommand() *cli.Command {
 			Usage: "on the surviving data node: continue without the permanently lost nodes",
 			Description: "For a cluster that has permanently lost its quorum. The other nodes are removed from the member list,\n" +
 				"and this node becomes the primary of a new cluster generation. First destroy or power off the other hosts:\n" +
-				"an unreachable host that is still running may accept writes (split-brain).",
-			Flags: append([]cli.Flag{allowLossFlag}, operationFlags...),
+				"an unreachable host that is still running may accept writes (split-brain). For VM backups, see pgha help vm-backups.",
+			Flags: generationFlags(detachFlag),
 			Action: func(c *cli.Context) error {
 				return runRecovery(c, api.OpRecoverQuorum, api.RecoverRequest{AllowDataLoss: c.Bool(allowLossFlag.Name)})
 			},
@@ -58,8 +74,7 @@ func snapshotRestoreCommand() *cli.Command {
 		Description: "For a cluster whose state is lost or damaged on all nodes. Restores the member list, the settings and\n" +
 			"Patroni's configuration; this node's database is unchanged. All other nodes are\n" +
 			"declared lost and must join again; stop pgha on them first.",
-		Flags: append([]cli.Flag{allowLossFlag, &cli.BoolFlag{Name: "older", Usage: "restore even if a newer snapshot exists"}},
-			operationFlags...),
+		Flags: generationFlags(detachFlag, &cli.BoolFlag{Name: "older", Usage: "restore even if a newer snapshot exists"}),
 		Action: func(c *cli.Context) error {
 			if c.NArg() != 1 {
 				return errors.New("restore needs one file, after the flags: see pgha snapshot list")
@@ -83,6 +98,7 @@ func runRecovery(c *cli.Context, op api.Op[api.RecoverRequest, api.RecoverResult
 	if _, err := config.LoadState(paths); err != nil {
 		return err
 	}
+	req.Detach, req.Repository = c.Bool(detachFlag.Name), repositoryChoice(c)
 	originalPath := req.File
 	if originalPath != "" {
 		staged, cleanup, err := stageInput(originalPath)
@@ -92,7 +108,7 @@ func runRecovery(c *cli.Context, op api.Op[api.RecoverRequest, api.RecoverResult
 		defer cleanup()
 		req.File = staged
 	}
-	ctx, cancel := context.WithTimeout(c.Context, time.Minute)
+	ctx, cancel := context.WithTimeout(c.Context, 5*time.Minute)
 	defer cancel()
 	plan, err := api.NewLocal(paths).PlanRecovery(ctx, req)
 	if errors.Is(err, api.ErrNotRunning) {

@@ -15,9 +15,10 @@ func siteCommand() *cli.Command {
 			Usage: "on a data node of a remote site: make its site active and this node the primary",
 			Description: "While the active site answers, the move is a switchover and loses nothing. Otherwise the command states\n" +
 				"which commits may be lost, and needs --allow-data-loss. See pgha help second-site.",
-			Flags: append([]cli.Flag{allowLossFlag}, operationFlags...),
+			Flags: generationFlags(),
 			Action: func(c *cli.Context) error {
-				return confirmAndPerform(c, api.OpSiteMove, api.SiteMoveRequest{AllowDataLoss: c.Bool(allowLossFlag.Name)})
+				return confirmAndPerform(c, api.OpSiteMove,
+					api.SiteMoveRequest{AllowDataLoss: c.Bool(allowLossFlag.Name), Repository: repositoryChoice(c)})
 			},
 		}},
 	}

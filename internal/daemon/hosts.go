@@ -81,6 +81,7 @@ func (d *Daemon) recoveryHost() recovery.Host {
 		},
 		StartFailure:        func() string { return d.databases.NotRunningReason(api.PostgresReport{}) },
 		ResolveUpgradeState: d.majorUpgrades.Resume,
+		Backups:             d.backups, Holds: &d.holds, ForkData: d.restores.ForkData, WithoutJobLibraries: restore.WithoutJobLibraries,
 	}
 }
 

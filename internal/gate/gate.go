@@ -503,7 +503,7 @@ func (g *Gate) HandleWatchEvent(value []byte, rev int64) {
 	g.Kick()
 }
 
-// Fence closes the gate for the rest of this daemon's lifetime.
+// Fence closes the gate until Fence("").
 func (g *Gate) Fence(reason string) {
 	g.mu.Lock()
 	g.m.Fence(reason)

@@ -588,7 +588,7 @@ func (m *Machine) HasOaths(now Instant) bool {
 	return m.isOwner() && !m.quorum && min(m.peerOathsUntil.Mono, m.leaseExpiry.Mono) > now.Mono
 }
 
-// Fence closes the gate for the rest of this daemon's lifetime, regardless of etcd. It takes effect at the next call of Desired,
+// Fence closes the gate until Fence(""), regardless of etcd. It takes effect at the next call of Desired,
 // and stops all writes to etcd.
 func (m *Machine) Fence(reason string) { m.fenceReason = reason }
 

@@ -71,10 +71,7 @@ func SegmentsReach(dir string, timeline int, lsn uint64) bool {
 
 func checkReaches(dir string, timeline int, lsn uint64, deadline time.Time) error {
 	return withRecoveryPoints(dir, func(points recoveryPoints) error {
-		history, err := readLatestHistory(dir, points.timeline())
-		if err != nil || !points.canFollow(history) { // a running server stays on its timeline
-			history, err = readHistory(dir, points.timeline())
-		}
+		history, err := readFollowedHistory(dir, points)
 		if err != nil {
 			return err
 		}

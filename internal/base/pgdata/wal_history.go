@@ -54,6 +54,15 @@ func readLatestHistory(dir string, current int) (timelineHistory, error) {
 	}
 }
 
+// readFollowedHistory is [readLatestHistory], unless the data has diverged from it: a running server then stays on its timeline.
+func readFollowedHistory(dir string, points recoveryPoints) (timelineHistory, error) {
+	history, err := readLatestHistory(dir, points.timeline())
+	if err != nil || !points.canFollow(history) {
+		return readHistory(dir, points.timeline())
+	}
+	return history, nil
+}
+
 // readHistory reads a timeline's history file. Without one, the timeline has no ancestors.
 func readHistory(dir string, timeline int) (timelineHistory, error) {
 	text, err := fsx.ReadFile(filepath.Join(dir, "pg_wal", historyName(timeline)))

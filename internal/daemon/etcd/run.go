@@ -34,13 +34,12 @@ func (l *Local) Run(ctx context.Context) error {
 	fatal := make(chan error, 1)
 	if !l.host.SelfFence.CanStartEtcd(ctx) {
 		l.serveEtcdJobs(ctx)
-		return nil
 	}
 	startFailed, lockedAttempts := false, 0 // attempts count from the last failed start
 	for ctx.Err() == nil {
 		if l.host.SelfFence.Fenced() != nil {
 			l.serveEtcdJobs(ctx)
-			return nil
+			continue
 		}
 		if l.host.SelfFence.Removal() != nil {
 			<-ctx.Done()

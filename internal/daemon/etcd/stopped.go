@@ -45,9 +45,9 @@ func (l *Local) waitBeforeEtcdRetry(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// serveEtcdJobs runs jobs until ctx ends, on a node whose etcd must stay stopped.
+// serveEtcdJobs runs jobs while the node is fenced, or until ctx ends.
 func (l *Local) serveEtcdJobs(ctx context.Context) {
-	for {
+	for l.host.SelfFence.Fenced() != nil {
 		select {
 		case <-ctx.Done():
 			return

@@ -4,6 +4,7 @@
 // Invariants:
 //
 //   - A statement counts only if cluster.DecideStanding believes it. A signed later generation counts from any sender.
+//   - A detached copy and its original never learn of each other's generations.
 //   - A fenced node stays out of service across restarts, until it is reset or starts a new generation itself.
 //   - A node that follows a new generation accepts no write until it has left the old etcd cluster, also across restarts.
 //   - The gate closes first, before the state is persisted or any process is stopped.

@@ -35,12 +35,20 @@ func (m *Monitor) messageFor(name string) exchangeMessage {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	message.Mark, message.Seen, message.Ack = m.marks.latest(), m.marks.lastSeen(name), m.acks[name]
+	if m.successor != nil { // its founder may have accepted a rollback
+		message.Seen = mark{}
+	}
 	return message
 }
 
 // processMessage handles a message from the authenticated node name, and fences this node if necessary.
 func (m *Monitor) processMessage(name string, message exchangeMessage) {
 	own := m.Newest()
+	if own.Number != 0 && message.Generation.Number != 0 && own.Detached != message.Generation.Detached {
+		return
+	}
+	// A lost member repeats the new generation, but remembers the marks from before the rollback that this node has recovered from.
+	isLost := node.HasMember(m.formerMembers(), name)
 	m.mu.Lock()
 	local := m.marks.latest()
 	m.informed[name] = message.Generation.ID
@@ -55,7 +63,7 @@ func (m *Monitor) processMessage(name string, message exchangeMessage) {
 		return // the peer learns this from the exchange, or its message is stale
 	case standing == cluster.StandingLater:
 		m.supersede(message.Generation)
-	case rolledBack:
+	case rolledBack && !isLost:
 		m.fenceNode(m.rollbackFence(name, message.Seen, local))
 	}
 	m.adoptRoster(message.Roster)
@@ -75,6 +83,9 @@ func (m *Monitor) answer(from sender, in exchangeMessage) exchangeMessage {
 		m.processMessage(from.name, in)
 		return out
 	}
+	if m.Generation().Detached != in.Generation.Detached {
+		return exchangeMessage{} // version 0.5.0 would give way to a detached copy
+	}
 	// A witness cannot check the signature, but any data node could have made it.
 	proven := m.isSigned(in.Generation) && (m.EncryptionKey != nil || from.isDataNode)
 	if cluster.DecideStanding(m.Newest().Ref(), in.Generation.Ref(), proven) == cluster.StandingLater {
@@ -93,7 +104,7 @@ func (m *Monitor) answer(from sender, in exchangeMessage) exchangeMessage {
 // reports whether g itself is superseded.
 func (m *Monitor) ObserveGeneration(g Generation) (stale bool) {
 	own := m.Newest()
-	if g.supersedes(own) {
+	if g.Replaces(own) {
 		m.supersede(g)
 	}
 	return own.supersedes(g)

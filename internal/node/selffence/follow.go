@@ -41,7 +41,7 @@ func (m *Monitor) NewGeneration(number uint64, site string, kept []string) (g Ge
 	own := m.Generation()
 	ancestors := append(slices.Clone(own.Ancestors), own.ID)
 	g = Generation{Number: number, ID: hex.EncodeToString(raw), At: time.Now().UTC().Truncate(time.Second), By: m.Config.Name,
-		Site: site, Kept: kept, Ancestors: ancestors[max(0, len(ancestors)-maxAncestors):]}
+		Site: site, Kept: kept, Ancestors: ancestors[max(0, len(ancestors)-maxAncestors):], Detached: own.Detached}
 	if m.EncryptionKey != nil {
 		g.Proof, err = m.EncryptionKey.SignSite(m.State.ClusterID, g.siteClaim())
 	}

@@ -45,12 +45,25 @@ type Generation struct {
 	// Kept names the members that follow this generation. Ancestors are the IDs of the generations from which it descends.
 	Kept      []string `json:"kept,omitempty"`
 	Ancestors []string `json:"ancestors,omitempty"`
+	// TookOver means that the backup repository had no other writer when the generation began, or that the operator chose to stop it.
+	TookOver bool `json:"took_over,omitempty"`
+	// Detached marks a test copy and its descendants. The copy and the original ignore each other.
+	Detached bool `json:"detached,omitempty"`
 }
 
 // Ref returns the fields that identify g.
 func (g Generation) Ref() cluster.GenerationRef {
 	return cluster.GenerationRef{Number: g.Number, ID: g.ID, At: g.At}
 }
+
+// Replaces reports whether g, which was found in the backup repository, claims the place of old.
+func (g Generation) Replaces(old Generation) bool {
+	return g.Detached == old.Detached && g.supersedes(old)
+}
+
+// DecideRival reports whether a cluster ignores the later generation g in its repository. If the cluster has kept archiving while
+// g began, it was not lost, and g is a test copy that could not see that.
+func DecideRival(g Generation, keptArchiving bool) bool { return keptArchiving && !g.TookOver }
 
 // supersedes reports whether g, which is not in doubt, replaces old.
 func (g Generation) supersedes(old Generation) bool {
@@ -104,7 +117,7 @@ func (m *Monitor) Generation() Generation {
 	return m.generation
 }
 
-// SetGeneration durably sets this node's generation. If this node started g, its fence is lifted from the next daemon start.
+// SetGeneration durably sets this node's generation. If this node started g, its fence ends with [Monitor.Resume] or a restart.
 func (m *Monitor) SetGeneration(g Generation) error { return m.JoinGeneration(g, "") }
 
 // JoinGeneration is SetGeneration for a follower, whose etcd member will start empty and contact peerURL.
@@ -115,6 +128,14 @@ func (m *Monitor) JoinGeneration(g Generation, peerURL string) error {
 	f.Own, f.JoinPeer = g, peerURL
 	if g.By == m.Config.Name && g.Number > m.generation.Number {
 		f.Fence, f.Successor = nil, nil
+		if g.Detached {
+			f.LeftBehind, m.leftBehind = nil, nil
+		}
+		if m.fence != nil { // first, because a removal without a fence cannot be overruled
+			if err := m.UpdateState(func(s *config.State) { s.Removed = nil }); err != nil {
+				return err
+			}
+		}
 	}
 	if f.Following != nil && !f.Following.supersedes(g) {
 		f.Following = nil
@@ -129,6 +150,33 @@ func (m *Monitor) JoinGeneration(g Generation, peerURL string) error {
 	m.publish()
 	signal(m.announceCh)
 	return nil
+}
+
+// Resume returns a fenced node to service after it has started a generation, unless a later one has replaced that already.
+func (m *Monitor) Resume() error {
+	m.stopMu.Lock()
+	defer m.stopMu.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.fence == nil || m.newest().supersedes(m.generation) {
+		return nil
+	}
+	m.fence, m.successor, m.fencedCh = nil, nil, make(chan struct{})
+	m.removal.Store(nil)
+	m.host.FenceGate("")
+	for range m.startBlocks.Swap(0) {
+		m.host.Holds.UnblockStarts()
+	}
+	for _, code := range []api.Code{api.CodeFenced, api.CodeFencedStop, api.CodeFencedFile, api.CodeRemoved, api.CodeRemovedStop} {
+		m.Problem(code, nil)
+	}
+	return m.save(m.file())
+}
+
+// blockStarts keeps the managed processes stopped until [Monitor.Resume].
+func (m *Monitor) blockStarts() {
+	m.host.Holds.BlockStarts()
+	m.startBlocks.Add(1)
 }
 
 // fenceNode takes this node out of service permanently. It closes the gate immediately, then stops etcd, PostgreSQL and HAProxy.
@@ -156,11 +204,13 @@ func (m *Monitor) fenceNode(f Fence) {
 
 // StopIfFenced stops the managed processes of a fenced node and prevents the reconciler from restarting them.
 func (m *Monitor) StopIfFenced(ctx context.Context) error {
+	m.stopMu.Lock()
+	defer m.stopMu.Unlock()
 	f := m.Fenced()
 	if f == nil {
 		return nil
 	}
-	m.host.Holds.BlockStarts()
+	m.blockStarts()
 	m.SetEtcdState("out of service")
 	m.SetWaitReason("out of service: " + f.Text)
 	m.Problem(api.CodeFenced, errors.New(f.Text))

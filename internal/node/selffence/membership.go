@@ -74,7 +74,8 @@ func (m *Monitor) handleMembership(w http.ResponseWriter, r *http.Request) {
 	}
 	// A caller that names no generation believes any answer, although it may have joined a later generation.
 	unlisted := resp.Removed != nil && resp.Removed.Why == whyUnlisted
-	if unlisted && node.CallerGeneration(r).Number == 0 && cluster.HasSites(m.World().Members) {
+	mayBeLater := node.CallerGeneration(r).Number == 0 && cluster.HasSites(m.World().Members)
+	if unlisted && (mayBeLater || m.Generation().Detached) { // a detached copy does not speak for the original
 		err = cluster.Errorf(cluster.CodeUnavailable, "this node has no record of %s", id.Node)
 	}
 	api.Reply(w, resp, err)
@@ -193,7 +194,7 @@ func (m *Monitor) MarkRemoved(r config.Removal) {
 
 // stopAfterRemoval stops a former member's services: its PostgreSQL may be on a wrong timeline, and its HAProxy configuration is stale.
 func (m *Monitor) stopAfterRemoval(ctx context.Context, r config.Removal) {
-	m.host.Holds.BlockStarts()
+	m.blockStarts()
 	text := r.Text(m.State.ClusterName)
 	m.Log.Error("this node is no longer a member", "cluster", m.State.ClusterName, "removed_by", r.By,
 		"removed_at", r.At, "why", r.Why, "to_do", config.RemovalRemedy)

@@ -22,7 +22,7 @@ type Host struct {
 	Holds *programs.Holds
 	// Programs returns nil on a witness.
 	Programs *programs.Manager
-	// FenceGate closes the gate permanently. StopEtcd stops the local etcd member.
+	// FenceGate closes the gate until it is called without a reason. StopEtcd stops the local etcd member.
 	FenceGate func(reason string)
 	StopEtcd  func()
 	// SupersedeGate closes the gate to writers while this node follows a new generation.
@@ -40,6 +40,9 @@ type Monitor struct {
 
 	removal      atomic.Pointer[config.Removal] // set once this node is removed
 	recheckUntil atomic.Int64                   // end of membership checks, in Unix nanoseconds
+
+	stopMu      sync.Mutex // held while a fence stops the managed processes
+	startBlocks atomic.Int32
 
 	mu         sync.Mutex
 	generation Generation
@@ -108,7 +111,11 @@ func (m *Monitor) Fenced() *Fence {
 }
 
 // FencedNotify returns a channel that is closed when this node is fenced.
-func (m *Monitor) FencedNotify() <-chan struct{} { return m.fencedCh }
+func (m *Monitor) FencedNotify() <-chan struct{} {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.fencedCh
+}
 
 // OutOfService returns the status of a fenced or removed node, or nil.
 func (m *Monitor) OutOfService() *api.Status {

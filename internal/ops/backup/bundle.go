@@ -191,17 +191,39 @@ func (m *Manager) checkBundles(ctx context.Context, engine Engine, repo int, bac
 
 // observeBundles reports the bundles' generations to this node, and returns whether the repository needs a new bundle.
 func (m *Manager) observeBundles(ctx context.Context, store attacher, backups []pgbackrest.Backup) (outdated bool, err error) {
-	key, err := m.bundleKey()
+	all, damaged, err := m.readBundles(ctx, store, backups)
 	if err != nil {
 		return false, err
 	}
-	all, damaged, err := RecoveryKey{ClusterID: m.n.State.ClusterID, State: key}.Bundles(ctx, store, externalRepo, backups)
-	if err != nil && !errors.Is(err, errNoBundle) {
+	outdated = true
+	var rival *selffence.Generation
+	for _, bundle := range all {
+		isRival, checkErr := m.isRival(ctx, store, bundle.Generation)
+		switch {
+		case checkErr != nil: // a later bundle may need no check
+			err = checkErr
+		case isRival:
+			rival = &bundle.Generation
+		default:
+			outdated = m.host.ObserveGeneration(bundle.Generation) && outdated
+		}
+	}
+	if err != nil {
 		return false, err
 	}
-	outdated = true
-	for _, bundle := range all {
-		outdated = m.host.ObserveGeneration(bundle.Generation) && outdated
-	}
+	m.reportRival(rival)
 	return outdated || len(damaged) > 0, nil
+}
+
+// readBundles is [RecoveryKey.Bundles] for a running cluster, whose repository may have no bundle yet.
+func (m *Manager) readBundles(ctx context.Context, store attacher, backups []pgbackrest.Backup) ([]Bundle, []string, error) {
+	key, err := m.bundleKey()
+	if err != nil {
+		return nil, nil, err
+	}
+	all, damaged, err := RecoveryKey{ClusterID: m.n.State.ClusterID, State: key}.Bundles(ctx, store, externalRepo, backups)
+	if errors.Is(err, errNoBundle) {
+		err = nil
+	}
+	return all, damaged, err
 }

@@ -36,6 +36,7 @@ func (m *Manager) Feature(runner *ops.Runner, isPrimary func() bool) ops.Feature
 			m.bundleJob(isPrimary),
 			m.bundleProblemJob(isPrimary),
 			m.generationsJob(isPrimary),
+			m.conflictJob(isPrimary),
 		},
 		Keys: []string{KeySettings, KeyStatus},
 		Load: m.Refresh,

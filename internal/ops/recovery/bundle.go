@@ -115,6 +115,7 @@ func (r *Recovery) BootstrapFromBundle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	g.TookOver = true // init has found the archive idle
 	self := install.SelfMember(r.Config, r.State)
 	run := ops.NewRun("restore", api.ActorPgha, r.Log, func(api.OperationLine) {})
 	oldDir := r.spareEtcdDir(".empty")

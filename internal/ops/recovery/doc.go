@@ -3,8 +3,9 @@
 //
 // Invariants:
 //
-//   - Only the operator declares a member lost; silence never does. A reachable member that would be lost blocks a recovery.
-//   - Nothing changes until the new etcd is complete and in place. The old data directory is retained.
+//   - Only the operator declares a member lost; silence never does. A reachable member in service blocks a recovery.
+//   - Another writer to the backup repository blocks it too. An unreachable repository does not.
+//   - The cluster's state is unchanged until the new etcd is complete and in place. The old etcd directory is retained.
 //   - No harmful stale state is restored: no leader, write lease, or replaced password or CA.
 //   - Manual snapshots are never pruned.
 //

@@ -20,11 +20,15 @@ func (r *Recovery) Feature() ops.Feature {
 			node.Operator.Allow("POST /v1/snapshots", r.snapshotHandler),
 			node.Members.Allow("POST "+pathFollow, r.followHandler),
 		},
-		Jobs: []schedule.Job{r.snapshotJob()},
+		Jobs:       []schedule.Job{r.snapshotJob()},
+		DataJobs:   []schedule.Job{r.changeSnapshotJob(), r.sourceJob()},
+		DataReport: r.reportSource,
 	}
 }
 
 // moveCommand names this node, because the same command on another node moves the primary there.
 func (r *Recovery) moveCommand(req api.SiteMoveRequest) ops.CommandLine {
-	return (ops.CommandLine("pgha site move").Flag("allow-data-loss", req.AllowDataLoss) + " # on").Arg(r.Config.Name)
+	line := ops.CommandLine("pgha site move").Flag("allow-data-loss", req.AllowDataLoss).Flag("take-over", req.Repository.TakeOver).
+		Flag("overrule", req.Repository.Overrule).Flag("no-replay", req.Repository.NoReplay)
+	return (line + " # on").Arg(r.Config.Name)
 }

@@ -56,30 +56,48 @@ func (r *Recovery) startGeneration(ctx context.Context, run *ops.Run, req api.Re
 	}
 	defer r.busy.Unlock()
 	run.Report("checking whether any other member is reachable")
-	p, b, err := r.planRecovery(ctx, req)
+	p, b, err := r.checkRecovery(ctx, req)
 	if err != nil {
 		return result, err
 	}
-	if p.Refusal != "" {
-		return result, cluster.Errorf(cluster.CodeConflict, "%s", p.Refusal)
+	b.tookOver, err = r.claimRepository(ctx, run, b.repository, req.Repository, "add --detach")
+	if err != nil {
+		return result, err
+	}
+	recheck := func() error { return r.checkStillLost(ctx, b.lost) }
+	if b.repository.needsWatch(req.Repository) {
+		if err := recheck(); err != nil {
+			return result, err
+		}
 	}
 	run.Report("%s", p.Holds)
-	fenced := r.host.SelfFence.Fenced() != nil
-	if result, err = r.beginGeneration(ctx, run, p.Generation, req.File, b); err != nil {
+	if result, err = r.forkAndBegin(ctx, run, p.Generation, req.File, b, recheck); err != nil {
 		return result, err
 	}
 	result.Lost = p.Lost
 	r.Event(api.EventRecovery, r.Config.Name, run.Actor(), "generation %d was begun on %s without %s. %s",
 		result.Generation, r.Config.Name, strings.Join(p.Lost, ", "), p.Holds)
-	if fenced { // fencing lasts until the daemon restarts
-		run.Report("restart pgha on this node now: systemctl restart pgha")
-		return result, nil
+	if b.lacksData {
+		run.Report("the cluster has no primary until its data is restored: see pgha status")
+		return result, r.awaitState(ctx)
 	}
 	if err := r.awaitPrimary(context.WithoutCancel(ctx), run); err != nil {
 		return result, err
 	}
 	result.Leader = r.Config.Name
 	return result, nil
+}
+
+// awaitState waits until the daemon has read the state of the generation that it has begun.
+func (r *Recovery) awaitState(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, etcdStartTimeout)
+	defer cancel()
+	for begun := time.Now(); !r.World().ViewReadAt.After(begun); r.Wake() {
+		if !poll.Sleep(ctx, 100*time.Millisecond) {
+			return fmt.Errorf("read the state of the new generation: %w", context.Cause(ctx))
+		}
+	}
+	return nil
 }
 
 // beginGeneration replaces this node's etcd with a new cluster, from the snapshot file or else from the local member. This
@@ -105,6 +123,7 @@ func (r *Recovery) beginGeneration(
 		return result, err
 	}
 	g.Former = mergeFormer(r.Config.Name, old.Former, stored.Former) // lostMembers adds the members from the source keyspace
+	g.TookOver, g.Detached = b.tookOver || b.serving, g.Detached || b.detached
 	result.Generation = number
 	result.OldEtcd = r.spareEtcdDir(fmt.Sprintf("-generation%d-%s", max(old.Number, 1), g.At.Format("20060102T150405")))
 	if b.serving {
@@ -112,7 +131,7 @@ func (r *Recovery) beginGeneration(
 		if err := errors.Join(os.RemoveAll(result.OldEtcd), os.RemoveAll(r.spareEtcdDir(".new"))); err != nil {
 			return result, fmt.Errorf("delete the etcd data of an earlier move: %w", err)
 		}
-	} else {
+	} else if !b.data.fork {
 		run.IfAborted("a snapshot was saved, and nothing else has changed: run the command again")
 	}
 	run.Detail("stopping this node's etcd")
@@ -217,16 +236,19 @@ func (r *Recovery) replaceEtcd(
 		return err
 	}
 	r.removeFailureRecord()
-	if err := r.host.SelfFence.SetGeneration(g); err != nil {
-		return err
-	}
 	w := r.World()
 	w.Members = slices.DeleteFunc(slices.Clone(w.Members), func(m cluster.Member) bool {
 		return m.Name != r.Config.Name && !node.HasMember(b.kept, m.Name)
 	})
 	w.Settings.Site = g.Site
-	r.SetWorld(w)
-	return r.SaveMemberCache(w)
+	if b.detached {
+		w.Settings.Floating = nil
+	}
+	r.SetWorld(w) // first, because a generation is announced to the members
+	if err := r.host.SelfFence.SetGeneration(g); err != nil {
+		return err
+	}
+	return errors.Join(r.SaveMemberCache(w), r.host.SelfFence.Resume())
 }
 
 // removeFailureRecord deletes the record of the old member's last failure, which does not apply to the new member.
@@ -258,8 +280,11 @@ func (r *Recovery) prepareEtcd(
 	if err := r.rewriteKeyspace(ctx, srv.Client(), run, g, b, lost); err != nil {
 		return g, err
 	}
+	if err := r.leaveRepository(ctx, srv.Client(), run, b); err != nil {
+		return g, err
+	}
 	if b.newMember != nil || b.serving { // the restore has chosen a free timeline; a sealed cluster takes no further one
 		return g, nil
 	}
-	return g, r.skipTimelines(ctx, srv.Client(), lost, b.kept)
+	return g, r.skipTimelines(ctx, srv.Client(), lost, b)
 }

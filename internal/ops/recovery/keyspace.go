@@ -36,6 +36,9 @@ func (r *Recovery) lostMembers(ctx context.Context, c *clientv3.Client, g *selff
 	if !b.serving { // a kept member must learn of the generation even if it is removed before it returns
 		g.Former = mergeFormer(r.Config.Name, g.Former, b.kept)
 	}
+	if b.detached { // the original's members must never hear of the copy
+		g.Former = nil
+	}
 	return lost, nil
 }
 

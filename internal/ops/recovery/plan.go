@@ -24,6 +24,7 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
 	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbackrest"
 )
 
 // probeTimeout limits a connection attempt to another member.
@@ -36,14 +37,16 @@ type recoverObservation struct {
 	dataNodes       []string // from the member list
 	outOfService    string   // the reason, or ""
 	diskRolledBack  bool     // is the cause of outOfService
+	replaced        bool     // a later generation is the cause of outOfService
 	quorum          bool
-	reachable       []string // other members whose ports answer, with the port
+	reachable       []string // other members in service whose ports answer, with the port
 	etcdProblem     string   // why the local etcd is unreadable, or ""
 	databaseProblem string   // why the local database is unusable, or ""
 	commits         node.CommitCoverage
 	snapshot        *api.SnapshotInfo // nil: recover from this node's own etcd
 	inSnapshot      bool              // the snapshot lists this node as a member
 	newer           *api.SnapshotInfo // the newest local snapshot, if newer
+	repository      repositoryView
 	req             api.RecoverRequest
 }
 
@@ -51,15 +54,21 @@ type recoverObservation struct {
 // the operator declares that.
 func decideRecover(o recoverObservation) string {
 	r := o.snapshot
+	acceptsLoss := o.req.AllowDataLoss || o.req.Detach // a copy takes nothing from the original
 	switch {
 	case o.witness:
 		return fmt.Sprintf("this is a witness: it has no data and cannot decrypt the cluster's secrets. "+
 			"Run the command on a data node (%s). If no data node is left, restore the cluster from its backups on a new host: "+
 			"pgha init --restore-file FILE",
 			strings.Join(o.dataNodes, ", "))
-	case o.outOfService != "" && !(o.diskRolledBack && o.req.AllowDataLoss):
-		// The exception is for a cluster in which every disk was rolled back.
+	case o.req.Detach && o.req.Repository != api.RepositoryChoice{}:
+		return "a detached copy does not use the backup repository: omit --take-over, --overrule and --no-replay"
+	case o.outOfService != "" && !o.diskRolledBack && !o.replaced:
 		return o.outOfService
+	case o.replaced && !o.req.Repository.Overrule && !o.req.Detach:
+		return o.outOfService + ". If that generation was a mistake, replace it and lose its commits: --overrule"
+	case o.diskRolledBack && !acceptsLoss:
+		return o.outOfService + ". If no other node can continue, accept the loss of commits: --allow-data-loss"
 	case r != nil && r.ClusterID != o.clusterID:
 		return fmt.Sprintf("the snapshot is of cluster %s (%s), this node belongs to cluster %s", r.Cluster, r.ClusterID, o.clusterID)
 	case r != nil && !o.inSnapshot:
@@ -67,19 +76,20 @@ func decideRecover(o recoverObservation) string {
 	case r == nil && o.quorum:
 		return "the cluster has quorum: there is nothing to recover (pgha status)"
 	case len(o.reachable) > 0:
-		return fmt.Sprintf("%s: use the remaining members, or power them off before recovering without them",
-			strings.Join(o.reachable, "; "))
+		return reachableText(o.reachable)
 	case r == nil && o.etcdProblem != "":
 		return unreadableEtcdText(o.etcdProblem)
-	case o.databaseProblem != "":
+	case o.databaseProblem != "" && !o.repository.isRestorable():
 		return o.databaseProblem
+	case o.databaseProblem != "" && !acceptsLoss:
+		return o.databaseProblem + ". To continue without a primary, and restore the backups afterwards: --allow-data-loss"
 	case r != nil && o.newer != nil && !o.req.Older:
 		return fmt.Sprintf("there is a newer snapshot, %s of %s: restore that, or add --older",
 			o.newer.File, o.newer.At.Local().Format(time.DateTime))
-	case !o.commits.Complete && !o.req.AllowDataLoss:
+	case !o.commits.Complete && !acceptsLoss:
 		return o.commits.Text + ". To continue anyway and accept the loss of commits: --allow-data-loss"
 	}
-	return ""
+	return decideRepository(o.repository, o.req.Repository, acceptsLoss)
 }
 
 // planHandler serves the recovery plan.
@@ -106,6 +116,13 @@ type sourceState struct {
 	kept []cluster.Member
 	// serving means that this node is the primary and keeps its write lease.
 	serving bool
+	lost    []cluster.Member
+
+	repository repositoryView
+	data       dataStep
+	lacksData  bool // the generation starts without a primary
+	// tookOver and detached are the fields of [selffence.Generation].
+	tookOver, detached bool
 }
 
 // planRecovery runs all preflight checks and changes nothing.
@@ -116,9 +133,11 @@ func (r *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 	}
 	if b := r.host.SelfFence.Fenced(); b != nil {
 		o.diskRolledBack = b.Kind == selffence.KindDiskRolledBack
-		o.outOfService = b.Text + ": " + strings.Join(b.ToDo, "; ")
+		o.replaced = b.Kind == selffence.KindReplaced
+		o.outOfService = b.Text
 	}
-	if removal := r.host.SelfFence.Removal(); removal != nil {
+	if removal := r.host.SelfFence.Removal(); removal != nil && !o.replaced {
+		o.diskRolledBack = false // the cluster has gone on without this node
 		o.outOfService = removal.Text(r.State.ClusterName) + ": " + config.RemovalRemedy
 	}
 	if o.outOfService == "" {
@@ -129,7 +148,7 @@ func (r *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 	if err != nil {
 		o.etcdProblem = err.Error()
 	}
-	if w := r.World(); req.File == "" && !w.IsRemote(r.Config.Name) && !r.hasAddressChanged() && o.outOfService == "" {
+	if w := r.World(); req.File == "" && !w.IsRemote(r.Config.Name) && !r.hasAddressChanged() && o.outOfService == "" && !req.Detach {
 		// Remote members have no vote and cannot be promoted, so they are no obstacle.
 		b.kept = slices.DeleteFunc(r.OtherMembers(), func(m cluster.Member) bool { return !w.Settings.IsRemote(m) })
 	}
@@ -139,16 +158,7 @@ func (r *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 		}
 		p.Snapshot = o.snapshot
 	}
-	o.commits = r.checkWatermark(node.EvaluateCoverage(r.Config.Name, b.lastKnown), b.keys)
-	if b.keys == nil && b.lastKnown.Record == nil {
-		o.commits = node.CommitCoverage{Text: "the snapshot is the only record of this cluster, " +
-			"so it is unknown whether this node has every acknowledged commit"}
-	}
-	if o.diskRolledBack {
-		o.commits = node.CommitCoverage{Text: "this node's disk was rolled back to an older state: " +
-			"it lacks all commits acknowledged since"}
-	}
-	o.databaseProblem = r.databaseProblem()
+	o.commits, o.databaseProblem = r.coverage(b), r.databaseProblem()
 	others := slices.DeleteFunc(slices.Clone(b.members), func(m cluster.Member) bool { return m.Name == r.Config.Name })
 	// Add the members that this node knows, which may have joined after the snapshot.
 	for _, m := range r.OtherMembers() {
@@ -156,16 +166,65 @@ func (r *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 			others = append(others, m)
 		}
 	}
-	others = b.withoutKept(others)
-	o.reachable, p.Warnings = probeMembers(ctx, slices.DeleteFunc(slices.Clone(others), func(m cluster.Member) bool {
-		return m.Addr == r.Config.Address // this node has taken over that member's address
-	}))
-	for _, m := range others {
-		p.Lost = append(p.Lost, m.Name)
+	b.lost = b.withoutKept(others)
+	o.reachable, p.Warnings = r.probeInService(ctx, b.lost)
+	p.Lost = append(p.Lost, node.MemberNames(b.lost)...)
+	r.planData(ctx, &o, &b)
+	commits := o.repository.correct(o.commits)
+	p.Generation, p.Complete, p.Holds = r.nextGeneration(o.snapshot, o.repository), commits.Complete, commits.Text
+	p.Repository, p.Detached = o.repository.describe(req.Repository, time.Now()), req.Detach
+	if b.lacksData {
+		p.Warnings = append(p.Warnings, "the cluster has no primary until its data is restored from the backups")
 	}
-	p.Generation, p.Complete, p.Holds = r.nextGeneration(o.snapshot), o.commits.Complete, o.commits.Text
+	if r.World().Settings.Strict && !req.Detach {
+		p.Warnings = append(p.Warnings, "in strict mode, writes wait until a second data node has joined")
+	}
 	p.Refusal = decideRecover(o)
 	return p, b, nil
+}
+
+// planData adds the repository to o, and what it means for this node's data to b.
+func (r *Recovery) planData(ctx context.Context, o *recoverObservation, b *sourceState) {
+	b.lacksData, b.detached = o.databaseProblem != "", o.req.Detach
+	switch {
+	case o.witness || len(o.reachable) > 0: // refused anyway
+	case b.detached:
+		b.repository, b.data = r.viewWithoutRepository(ctx), dataStep{fork: true}
+	case b.lacksData:
+		b.repository = r.readRepository(ctx)
+		b.repository.newer = pgbackrest.Continuation{} // a restore will bring them
+	default:
+		b.repository = r.readRepository(ctx)
+		b.data = decideDataStep(b.repository, o.req.Repository)
+	}
+	o.repository = b.repository
+}
+
+// probeInService is [probeMembers] without the members that say that they neither vote nor serve.
+func (r *Recovery) probeInService(ctx context.Context, members []cluster.Member) (reachable, warnings []string) {
+	members = slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool {
+		return m.Addr == r.Config.Address // this node has taken over that member's address
+	})
+	if reachable, warnings = probeMembers(ctx, members); len(reachable) == 0 {
+		return nil, warnings
+	}
+	reports := r.Peers.FetchReports(ctx, members)
+	return probeMembers(ctx, slices.DeleteFunc(members, func(m cluster.Member) bool {
+		report := reports[m.Name]
+		return report.OutOfService != "" || report.ActiveConditions().Has(api.CodeFenced) // version 0.5.0 has only the condition
+	}))
+}
+
+// checkStillLost refuses if a member has returned during a long step.
+func (r *Recovery) checkStillLost(ctx context.Context, members []cluster.Member) error {
+	if reachable, _ := r.probeInService(ctx, members); len(reachable) > 0 {
+		return cluster.Errorf(cluster.CodeConflict, "%s", reachableText(reachable))
+	}
+	return nil
+}
+
+func reachableText(reachable []string) string {
+	return strings.Join(reachable, "; ") + ": use the remaining members, or power them off before recovering without them"
 }
 
 // readLocalState reads this node's etcd. After an error, the result has everything but the keys.
@@ -224,10 +283,10 @@ func (r *Recovery) planRestore(file string, o *recoverObservation, b *sourceStat
 }
 
 // newerSnapshot returns the cluster's newest snapshot if it is newer than info, or nil. It ignores states that an earlier restore
-// replaced.
+// replaced, and the snapshots of changes, which a restore may be meant to undo.
 func newerSnapshot(info api.SnapshotInfo, all []api.SnapshotInfo) *api.SnapshotInfo {
 	for _, s := range all { // the newest first
-		if s.Damaged == "" && s.ClusterID == info.ClusterID && s.Reason != reasonBeforeRestore {
+		if s.Damaged == "" && s.ClusterID == info.ClusterID && s.Reason != reasonBeforeRestore && s.Reason != reasonChange {
 			if s.Compare(info) > 0 {
 				return &s
 			}
@@ -237,8 +296,8 @@ func newerSnapshot(info api.SnapshotInfo, all []api.SnapshotInfo) *api.SnapshotI
 	return nil
 }
 
-func (r *Recovery) nextGeneration(s *api.SnapshotInfo) uint64 {
-	last := max(r.host.SelfFence.Newest().Number, 1)
+func (r *Recovery) nextGeneration(s *api.SnapshotInfo, v repositoryView) uint64 {
+	last := max(r.host.SelfFence.Newest().Number, v.later.Number, 1)
 	if s != nil {
 		last = max(last, s.Generation)
 	}

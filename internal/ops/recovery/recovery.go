@@ -3,6 +3,7 @@ package recovery
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pgha/api"
@@ -10,7 +11,9 @@ import (
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
+	"pgha/internal/node/programs"
 	"pgha/internal/node/selffence"
+	"pgha/internal/ops"
 )
 
 // Host holds the dependencies that the daemon provides.
@@ -38,6 +41,12 @@ type Host struct {
 	// id, from before or after the upgrade. state is the stored upgrade state. A nil result forbids that database. chosen is true
 	// if the operator asked for it.
 	ResolveUpgradeState func(state []byte, id string, chosen bool) ([]byte, error)
+	Backups             Backups
+	Holds               *programs.Holds
+	// ForkData stops PostgreSQL and moves its data to a new timeline.
+	ForkData func(ctx context.Context, f ops.Fork, report func(format string, args ...any)) error
+	// WithoutJobLibraries removes the job schedulers from a value of shared_preload_libraries.
+	WithoutJobLibraries func(preload string) string
 }
 
 // Recovery takes snapshots of the cluster's state and recovers the cluster on this node.
@@ -46,6 +55,7 @@ type Recovery struct {
 	host      Host
 	busy      sync.Mutex // held by a recovery or a site move
 	followers followerQueue
+	source    atomic.Pointer[api.RecoverySource] // nil while the node is in service with a quorum
 }
 
 var errBusy = cluster.Errorf(cluster.CodeConflict, "a recovery or a site move is already running on this node: wait until it finishes")
@@ -58,9 +68,15 @@ func (r *Recovery) Attach(host Host) { r.host = host }
 
 // planOperation returns the plan for recover quorum and snapshot restore.
 func (r *Recovery) planOperation(ctx context.Context, _ *node.Node, req api.RecoverRequest) (api.Plan, error) {
-	p, _, err := r.planRecovery(ctx, req)
+	p, _, err := r.checkRecovery(ctx, req)
+	return p.Plan(), err
+}
+
+// checkRecovery is [Recovery.planRecovery] with a refusal as an error.
+func (r *Recovery) checkRecovery(ctx context.Context, req api.RecoverRequest) (api.RecoverPlan, sourceState, error) {
+	p, b, err := r.planRecovery(ctx, req)
 	if err == nil && p.Refusal != "" {
 		err = cluster.Errorf(cluster.CodeConflict, "%s", p.Refusal)
 	}
-	return p.Plan(), err
+	return p, b, err
 }

@@ -60,17 +60,27 @@ func (r *Recovery) moveSite(ctx context.Context, _ *node.Node, run *ops.Run, req
 func (r *Recovery) forceMove(ctx context.Context, run *ops.Run, o moveObservation) error {
 	loss := o.lossText(time.Now())
 	run.Report("%s", loss)
+	tookOver, err := r.claimRepository(ctx, run, o.repository, o.choice, "run pgha recover quorum --detach")
+	if err != nil {
+		return err
+	}
+	recheck := func() error { return r.checkStillLost(ctx, o.world.DataNodesIn(o.from)) }
+	if o.repository.needsWatch(o.choice) {
+		if err := recheck(); err != nil {
+			return err
+		}
+	}
 	b, err := r.readLocalState(ctx)
 	if err != nil {
 		return cluster.Errorf(cluster.CodeConflict, "%s", unreadableEtcdText(err.Error()))
 	}
 	b.kept = r.OtherMembers()
-	ctx = context.WithoutCancel(ctx)
-	if _, err := r.beginGeneration(ctx, run, r.nextGeneration(nil), "", b); err != nil {
+	b.repository, b.data, b.tookOver = o.repository, decideDataStep(o.repository, o.choice), tookOver
+	if _, err := r.forkAndBegin(ctx, run, r.nextGeneration(nil, o.repository), "", b, recheck); err != nil {
 		return err
 	}
 	r.Event(api.EventRecovery, o.self.Name, run.Actor(), "site %s was made active by force. %s", o.self.SiteName(), loss)
-	return r.awaitPrimary(ctx, run)
+	return r.awaitPrimary(context.WithoutCancel(ctx), run)
 }
 
 // movePrimary switches over to this node, unless an interrupted move has done so, and returns how long writes were paused.
@@ -141,7 +151,7 @@ func (r *Recovery) beginSealedGeneration(ctx context.Context, run *ops.Run) erro
 		return err
 	}
 	b.kept, b.serving = r.OtherMembers(), true
-	_, err = r.beginGeneration(ctx, run, r.nextGeneration(nil), "", b)
+	_, err = r.beginGeneration(ctx, run, r.nextGeneration(nil, repositoryView{}), "", b)
 	return err
 }
 

@@ -32,8 +32,10 @@ type moveObservation struct {
 	alive           []string // the data nodes of from whose ports answer, with the port
 	lacks           uint64   // the amount of WAL that this node is known to lack
 	allowLoss       bool
-	commits         gate.Commits // when this node last had a quorum
-	hasNewestData   bool         // the nodes of from answer, but lack commits that this node has
+	commits         gate.Commits   // when this node last had a quorum
+	hasNewestData   bool           // the nodes of from answer, but lack commits that this node has
+	repository      repositoryView // read only for a forced move
+	choice          api.RepositoryChoice
 }
 
 // wasLastPrimary reports whether this node served when it lost the other site, as after an interrupted planned move.
@@ -149,7 +151,7 @@ func decideForcedMove(o moveObservation) string {
 		return fmt.Sprintf("site %s does not answer. %s %s To continue and accept the loss: --allow-data-loss",
 			o.from, o.lossText(time.Now()), o.twoWritersText())
 	}
-	return ""
+	return decideRepository(o.repository, o.choice, o.allowLoss)
 }
 
 // findMemberWithoutGenerationRule returns a member whose version ignores nodes that it does not know, and believes the removals
@@ -210,7 +212,7 @@ func (r *Recovery) checkMove(ctx context.Context, req api.SiteMoveRequest) (move
 
 func (r *Recovery) observeMove(ctx context.Context, req api.SiteMoveRequest) (o moveObservation, err error) {
 	w := r.World()
-	o = moveObservation{world: w, from: w.Settings.ActiveSite(), allowLoss: req.AllowDataLoss}
+	o = moveObservation{world: w, from: w.Settings.ActiveSite(), allowLoss: req.AllowDataLoss, choice: req.Repository}
 	o.self, err = r.Member(r.Config.Name)
 	if err != nil {
 		return o, err
@@ -232,6 +234,9 @@ func (r *Recovery) observeMove(ctx context.Context, req api.SiteMoveRequest) (o 
 		wg.Wait()
 		o.quorum, o.primary, o.reports[o.self.Name] = err == nil, l.Serving(), r.Report(ctx)
 		o.databaseProblem = r.databaseProblem()
+		if !o.isPlanned() && len(o.alive) == 0 {
+			o.repository = r.readRepository(ctx)
+		}
 		state, _ := r.readLocalState(ctx) // without etcd's keys, the saved state is the last known
 		known := state.lastKnown
 		known.Position = max(known.Position, r.host.WALPosition())
@@ -257,6 +262,7 @@ func (r *Recovery) planMove(ctx context.Context, _ *node.Node, req api.SiteMoveR
 		p.Title += ", by force"
 		p.Steps = []string{o.lossText(time.Now()), self + " is promoted.",
 			fmt.Sprintf("A node of site %s that returns with lost commits keeps its data aside and copies the database again.", o.from)}
+		p.Steps = slices.Insert(p.Steps, 1, o.repository.describe(o.choice, time.Now())...)
 		if missing, err := r.host.MissingSlots(ctx); err == nil && len(missing) > 0 {
 			p.Steps = append(p.Steps, "These logical slots are lost: "+strings.Join(missing, ", ")+".")
 		}

@@ -17,6 +17,7 @@ import (
 	"pgha/internal/base/schedule"
 	"pgha/internal/base/snapfile"
 	"pgha/internal/model/cluster"
+	"pgha/internal/node"
 	"pgha/internal/ops"
 )
 
@@ -26,6 +27,7 @@ const (
 	snapshotPollInterval = time.Minute
 
 	reasonDaily  = "daily"
+	reasonChange = "change"
 	reasonManual = "manual"
 	reasonBefore = "before" // followed by a dash and the operation
 	// reasonBeforeRestore marks the state that a snapshot restore replaced.
@@ -105,7 +107,7 @@ func (r *Recovery) pruneSnapshots(keep string) error {
 	var errs []error
 	for _, f := range prunable(all) {
 		if f != keep {
-			errs = append(errs, os.Remove(f))
+			errs = append(errs, os.RemoveAll(f)) // another job may be pruning too
 		}
 	}
 	return errors.Join(errs...)
@@ -136,6 +138,36 @@ func (r *Recovery) snapshotJob() schedule.Job {
 			isCurrent, err = r.ensureDailySnapshot(ctx)
 			r.ProblemContext(ctx, api.CodeDailySnapshot, err)
 			return nil
+		},
+	}
+}
+
+// changeSnapshotJob keeps a snapshot with which this node can recover after a loss of its etcd data. The daily one may predate
+// its join, the database or the backup settings.
+func (r *Recovery) changeSnapshotJob() schedule.Job {
+	var saved any
+	state := func() any {
+		w := r.World()
+		return fmt.Sprint(node.MemberNames(w.Members), w.SettingsRev, w.View.SystemID, w.RestoredAt.Unix(),
+			r.host.Backups.SettingsRevision(), r.Generations().Joined.ID)
+	}
+	return schedule.Job{
+		Name: "save snapshots of changes", On: state, Every: time.Hour,
+		While: func() bool {
+			w := r.World()
+			// A snapshot from the middle of a restore would resume it.
+			return w.ViewFresh && w.View.SystemID != "" && w.Restoring == nil && r.host.Etcd() != nil && r.Generations().Joined.Number > 0
+		},
+		Run: func(ctx context.Context) error {
+			present := state()
+			if present == saved {
+				return nil
+			}
+			_, err := r.saveSnapshot(ctx, reasonChange)
+			if err == nil {
+				saved = present
+			}
+			return err
 		},
 	}
 }

@@ -27,7 +27,8 @@ func timelineDistance(self string, lost []cluster.Member) int {
 }
 
 // skipTimelines keeps the new generation off the timelines that the other members may still take.
-func (r *Recovery) skipTimelines(ctx context.Context, c *clientv3.Client, lost, kept []cluster.Member) error {
+func (r *Recovery) skipTimelines(ctx context.Context, c *clientv3.Client, lost []cluster.Member, b sourceState) error {
+	kept := b.kept
 	prefix := patroni.Prefix(r.Config.Cluster)
 	read, err := c.Get(ctx, prefix, clientv3.WithPrefix())
 	if err != nil {
@@ -39,10 +40,10 @@ func (r *Recovery) skipTimelines(ctx context.Context, c *clientv3.Client, lost, 
 	}
 	// Lost members are never rewound: they stop, and keep their data. Kept members return, perhaps with commits that this node lacks.
 	distance := timelineDistance(r.Config.Name, slices.Concat(lost, kept))
-	if len(kept) > 0 {
-		delete(view.Config, "pause") // a paused Patroni would not promote this node
+	if len(kept) > 0 || b.data.fork || !b.repository.isWriter {
+		delete(view.Config, "pause") // a paused Patroni would neither start nor promote this node
 	}
-	config, err := view.SkipTimelines(pgdata.NewestTimeline(r.Config.Postgres.DataDir), distance, len(kept) > 0)
+	config, err := view.SkipTimelines(r.newestTimeline(b.repository), distance, len(kept) > 0)
 	if err != nil {
 		return err
 	}
@@ -52,4 +53,9 @@ func (r *Recovery) skipTimelines(ctx context.Context, c *clientv3.Client, lost, 
 		return fmt.Errorf("write the next timeline: %w", err)
 	}
 	return nil
+}
+
+// newestTimeline returns the highest timeline on this node and in the archive.
+func (r *Recovery) newestTimeline(v repositoryView) int {
+	return max(pgdata.NewestTimeline(r.Config.Postgres.DataDir), int(v.listed.NewestTimeline(nil)))
 }

@@ -151,7 +151,7 @@ func (w *heartbeatWriter) write(ctx context.Context, conn *pgx.Conn) error {
 	return conn.QueryRow(ctx, snapshotSQL).Scan(&w.snapshot)
 }
 
-// endIdleSegment archives a heartbeat at once, so that the archive is not silent for [archiveIdleTimeout]. The checkpoint replaces
+// endIdleSegment archives a heartbeat at once, so that the archive is not silent for two minutes. The checkpoint replaces
 // PostgreSQL's next timed one, which would cost a segment of its own.
 func endIdleSegment(ctx context.Context, conn *pgx.Conn, withCheckpoint bool) error {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)

@@ -37,6 +37,14 @@ const (
 		"or style=path with pgBackRest 2.58 or later"
 )
 
+// The cause and the remedy of pgBackRest's error 045.
+const (
+	MsgConflictingWAL = "the archive has conflicting WAL (error 045), because these hosts were reverted to snapshots " +
+		"or another server writes to this archive"
+	ConflictRemedy = "on a test copy, run pgha backup off; otherwise run pgha backup on with a new path. " +
+		"For the commits after a snapshot, see pgha help vm-backups"
+)
+
 // Exit statuses of pgBackRest that callers check.
 const (
 	CodeNoPrimary = 56 // the local PostgreSQL is down or a replica
@@ -75,8 +83,7 @@ var errorRules = []errorRule{
 	{0, re(`key/value found outside of section|CryptoError`), msgWrongPassphrase},
 	{0, re(`do not match (the )?(stanza|database)|exist but do not match the database`),
 		"the repository holds another database at this path: choose another path"},
-	{0, re(`already exists in the repo\d+ archive with a different checksum`),
-		"another server writes to this archive, which has conflicting WAL: give each cluster and each clone its own path"},
+	{0, re(`already exists in the repo\d+ archive with a different checksum`), MsgConflictingWAL + ": " + ConflictRemedy},
 	{0, re(`ContainerNotFound`), "the container does not exist: create it with Azure's tools, or choose another"},
 	{0, re(`NoSuchBucket`), "the bucket does not exist: create it, or choose another"},
 	{0, re(`AuthorizationFailure|AuthorizationSourceIPMismatch`), "Azure denies access from this host: allow its address or subnet " +
@@ -114,7 +121,7 @@ var errorRules = []errorRule{
 	{40, nil, "the directory is not empty: choose another one"},
 	{CodeStopped, nil, "pgBackRest was interrupted: repeat the command"},
 	{68, nil, "PostgreSQL does not archive its WAL: see archive_mode and archive_command in pgha config"},
-	{82, nil, "WAL does not arrive in the repository: see PostgreSQL's log for the cause"},
+	{82, nil, "WAL does not arrive in the repository: see pgha status and PostgreSQL's log for the cause"},
 }
 
 // msgSharedDirectory follows advice to change a repository's owner, which would lock out the hosts that can use it now.

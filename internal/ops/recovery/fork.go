@@ -1,0 +1,88 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"pgha/api"
+	"pgha/internal/base/fsx"
+	"pgha/internal/ops"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// forkAndBegin applies b.data, and then begins the generation. recheck repeats the preconditions, because a replay can take hours.
+func (r *Recovery) forkAndBegin(ctx context.Context, run *ops.Run, number uint64, file string, b sourceState, recheck func() error,
+) (api.RecoverResult, error) {
+	if b.data.fork {
+		defer r.host.Holds.HoldPatroni(true, func() string { return "a recovery is moving the data to a new timeline" })()
+		if err := r.forkData(ctx, run, b); err != nil {
+			return api.RecoverResult{}, err
+		}
+		if err := recheck(); err != nil {
+			return api.RecoverResult{}, err
+		}
+	}
+	ctx = context.WithoutCancel(ctx)
+	result, err := r.beginGeneration(ctx, run, number, file, b)
+	if err != nil || !b.data.fork {
+		return result, err
+	}
+	return result, r.awaitState(ctx) // PostgreSQL must not start with the former backup settings
+}
+
+func (r *Recovery) forkData(ctx context.Context, run *ops.Run, b sourceState) error {
+	v := b.repository
+	f := ops.Fork{Follow: uint32(v.end.Timeline), Rewound: v.isAhead(), Detached: b.detached}
+	f.Above = uint32(r.newestTimeline(v) + timelineDistance(r.Config.Name, r.OtherMembers()) - 1)
+	store, repo, done, err := r.host.Backups.OpenOwnRepository(ctx)
+	defer done()
+	if err != nil && v.isAhead() {
+		return err
+	}
+	if b.data.replay {
+		f.Follow, f.RestoreCommand = v.newer.Timeline, store.ReplayCommand(r.Config.Postgres.DataDir, repo)
+		// The last file may hold only the start of a record.
+		f.MustReach = (v.end.LSN/v.end.SegmentSize + uint64(max(v.newer.Files-2, 0))) * v.end.SegmentSize
+		run.Report("replaying the archived WAL until %s", formatTime(v.newer.Reaches))
+		run.IfAborted("no generation has begun: repeat the command to continue the replay, or add --no-replay to end it here")
+	} else {
+		run.Report("moving the data to a new timeline")
+		run.IfAborted("no generation has begun: repeat the command")
+	}
+	if err := r.host.ForkData(ctx, f, run.Report); err != nil {
+		return err
+	}
+	return r.deleteConflictingWAL(ctx, store, repo, v)
+}
+
+// deleteConflictingWAL deletes the files of old timelines that would block archiving. After its shutdown on the new timeline, the
+// data needs none of them. Marking them as archived would not do, because a promotion queues them again.
+func (r *Recovery) deleteConflictingWAL(ctx context.Context, store pgbackrest.Runner, repo int, v repositoryView) error {
+	wal := filepath.Join(r.Config.Postgres.DataDir, "pg_wal")
+	entries, err := os.ReadDir(wal)
+	if err != nil {
+		return fmt.Errorf("list WAL: %w", err)
+	}
+	for _, e := range entries {
+		file := filepath.Join(wal, e.Name())
+		conflicts := strings.HasSuffix(file, ".partial") // no recovery reads these
+		segment, _ := pgbackrest.ParseSegment(e.Name())  // zero for other files
+		if _, archived := v.listed.Segments[segment]; archived && v.newer.Broken {
+			if conflicts, err = store.Conflicts(ctx, repo, v.archive, file); err != nil {
+				return err
+			}
+		}
+		if !conflicts {
+			continue
+		}
+		status := filepath.Join(wal, "archive_status", e.Name())
+		if err := errors.Join(fsx.RemoveDurably(file), fsx.RemoveAll(status+".ready"), fsx.RemoveAll(status+".done")); err != nil {
+			return fmt.Errorf("delete conflicting WAL: %w", err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,120 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/pgdata"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/node/selffence"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// repositoryView is what a node knows of its backup repository before it starts a generation. The zero value has no repository.
+type repositoryView struct {
+	end       pgdata.WALEnd // of this node; zero without usable data
+	isRunning bool          // this node's PostgreSQL
+	isWriter  bool          // this node is the primary
+
+	external bool
+	problem  string // why the repository cannot be read, or ""
+	archive  string // of the last backup, or ""
+	listed   pgbackrest.Archive
+	listedAt time.Time
+	newer    pgbackrest.Continuation
+	later    selffence.Generation // has replaced this node's generation, or zero
+}
+
+func (v repositoryView) isRestorable() bool { return v.problem == "" && v.archive != "" }
+func (v repositoryView) isAhead() bool      { return v.newer.Timeline != 0 }
+
+func (v repositoryView) needsWatch(choice api.RepositoryChoice) bool {
+	return v.external && v.isRestorable() && !v.isWriter && !choice.TakeOver
+}
+
+// decideRepository returns the reason why the repository forbids a new generation, or "".
+func decideRepository(v repositoryView, choice api.RepositoryChoice, allowLoss bool) string {
+	switch {
+	case v.later.Number != 0 && !choice.Overrule:
+		return fmt.Sprintf("the backup repository has the later %s. To replace it and lose its commits: --overrule. "+
+			"To keep them, or to test a copy, see pgha help vm-backups", v.laterText())
+	case v.newer.Broken && !allowLoss && !choice.NoReplay:
+		return v.brokenText() + ". To continue without them: --allow-data-loss"
+	}
+	return ""
+}
+
+// dataStep is what happens to the node's data before the generation starts.
+type dataStep struct {
+	fork   bool // it takes a new timeline without crash recovery
+	replay bool // after it has replayed the archive
+	// leavesArchive means that the newest backups may not lead to the new timeline.
+	leavesArchive bool
+}
+
+func decideDataStep(v repositoryView, choice api.RepositoryChoice) dataStep {
+	if v.end.LSN == 0 {
+		return dataStep{}
+	}
+	// A node that has not run since its boot may come from a snapshot, so an unreadable archive may be ahead.
+	mayBeBehind := v.external && !v.isRestorable() && !v.isRunning
+	s := dataStep{fork: v.isAhead() || mayBeBehind, replay: v.newer.Files > 0 && !choice.NoReplay}
+	s.leavesArchive = s.fork && !s.replay || v.newer.Broken || v.later.Number != 0
+	return s
+}
+
+// correct withdraws the claim that a node has every commit if the archive shows that the cluster went on without it.
+func (v repositoryView) correct(commits node.CommitCoverage) node.CommitCoverage {
+	if v.isAhead() {
+		commits.Complete = false
+		commits.Text += "; the archive has newer commits, until " + formatTime(v.newer.Until)
+	}
+	return commits
+}
+
+// describe returns the lines of the plan.
+func (v repositoryView) describe(choice api.RepositoryChoice, now time.Time) (lines []string) {
+	add := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
+	if v.later.Number != 0 {
+		add("Overruled: %s. All its commits are lost, and its nodes stop when they learn of this.", v.laterText())
+	}
+	switch {
+	case v.newer.Files > 0 && choice.NoReplay:
+		add("Archive: its newer commits, until %s, are not replayed, and are lost to the cluster.", formatTime(v.newer.Until))
+	case v.newer.Files > 0:
+		add("Archive: its newer commits are replayed, until %s (%s of WAL); later ones are lost. To decline them: --no-replay.",
+			formatTime(v.newer.Reaches), config.FormatBytes(uint64(v.newer.Files)*v.end.SegmentSize))
+	}
+	if v.newer.Broken {
+		add("Archive: %s. A restore to a time can bring them back afterwards.", v.brokenText())
+	}
+	if v.isAhead() {
+		add("Subscriptions are disabled, because their publishers may be ahead.")
+	}
+	switch {
+	case v.problem != "" || v.external && v.archive == "":
+		add("Repository: %s. Any newer commits there are not replayed, and a cluster that still runs goes unnoticed. "+
+			"Do not continue on a test copy: pgha help vm-backups.", cmp.Or(v.problem, "it shows no backup"))
+	case v.needsWatch(choice) && now.Sub(v.listed.LastWrite()) < pgbackrest.IdleTimeout:
+		add("Repository: its last write was at %s. pgha watches it for up to two minutes, and refuses if another node still writes. "+
+			"To skip that: --take-over.", formatTime(v.listed.LastWrite()))
+	}
+	if v.external && choice.TakeOver {
+		add("Takeover: a cluster that still writes to the repository stops when it finds this generation. Its further commits are lost.")
+	}
+	return lines
+}
+
+func (v repositoryView) laterText() string {
+	return fmt.Sprintf("generation %d, which %s began at %s", v.later.Number, v.later.By, formatTime(v.later.At))
+}
+
+func (v repositoryView) brokenText() string {
+	return fmt.Sprintf("this node cannot replay the archived commits until %s, because its data has diverged or WAL is missing",
+		formatTime(v.newer.Until))
+}
+
+func formatTime(t time.Time) string { return t.Local().Format(time.DateTime) }

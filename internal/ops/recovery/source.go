@@ -1,0 +1,78 @@
+package recovery
+
+import (
+	"context"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/poll"
+	"pgha/internal/base/schedule"
+	"pgha/internal/node"
+	"pgha/internal/node/selffence"
+	"pgha/internal/pg/patroni"
+)
+
+const (
+	// sourceDelay lets a start or an election pass before the node reads its WAL and its repository.
+	sourceDelay    = 2 * time.Second
+	sourceInterval = 30 * time.Second
+)
+
+// sourceJob examines this node while it may have to start a generation, so that status gives the verdict of the plan.
+func (r *Recovery) sourceJob() schedule.Job {
+	applies := func() bool { return !r.World().ViewFresh || !r.host.SelfFence.CanServe() }
+	return schedule.Job{
+		Name: "examine the node for a recovery", While: applies, Every: sourceInterval,
+		On: func() any { return [2]bool{r.host.SelfFence.CanServe(), r.host.Etcd() == nil} },
+		Run: func(ctx context.Context) error {
+			if !poll.Sleep(ctx, sourceDelay) || !applies() {
+				return nil
+			}
+			if r.host.SelfFence.CanServe() {
+				r.awaitEtcd(ctx) // reading its files would lock them
+			}
+			r.source.Store(new(r.examineSource(ctx)))
+			return nil
+		},
+		Stop: func() { r.source.Store(nil) },
+	}
+}
+
+func (r *Recovery) reportSource(_ context.Context, report *api.Report) {
+	if source := r.source.Load(); source != nil {
+		report.Recovery = *source
+	}
+}
+
+func (r *Recovery) examineSource(ctx context.Context) api.RecoverySource {
+	b, err := r.readLocalState(ctx)
+	view := r.readRepository(ctx)
+	commits := view.correct(r.coverage(b))
+	return api.RecoverySource{Complete: commits.Complete, Text: commits.Text, Snapshot: r.newestUsableSnapshot(), NeedsSnapshot: err != nil,
+		Timeline: view.end.Timeline, LSN: view.end.LSN}
+}
+
+// coverage says whether this node has every acknowledged commit, by its own records.
+func (r *Recovery) coverage(b sourceState) node.CommitCoverage {
+	switch fence := r.host.SelfFence.Fenced(); {
+	case patroni.SystemID(r.Config.Postgres.DataDir) == "":
+		return node.CommitCoverage{Text: "this node has no database, so it lacks all commits that its backup repository does not have"}
+	case fence != nil && fence.Kind == selffence.KindDiskRolledBack:
+		return node.CommitCoverage{Text: "this node's disk was rolled back to an older state: it lacks all commits acknowledged since"}
+	case b.keys == nil && b.lastKnown.Record == nil:
+		return node.CommitCoverage{Text: "the snapshot is the only record of this cluster, " +
+			"so it is unknown whether this node has every acknowledged commit"}
+	}
+	return r.checkWatermark(node.EvaluateCoverage(r.Config.Name, b.lastKnown), b.keys)
+}
+
+// newestUsableSnapshot returns the path of the snapshot that this node took last, or "".
+func (r *Recovery) newestUsableSnapshot() string {
+	all, _ := api.ListSnapshots(r.Paths) // the pattern is valid
+	for _, s := range all {
+		if s.Damaged == "" && s.ClusterID == r.State.ClusterID && s.Node == r.Config.Name && s.Reason != reasonBeforeRestore {
+			return s.File
+		}
+	}
+	return ""
+}
