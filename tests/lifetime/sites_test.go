@@ -69,7 +69,7 @@ func (r *run) loseFirstSite(t *testing.T) {
 // forceMove moves to the remote node, which must have all commits from before start.
 func (r *run) forceMove(t *testing.T, start time.Time) {
 	var answer struct{ Result api.SiteMoveResult }
-	clustertest.Decode(t, r.pgha(t, remoteHost, "site", "move", "--yes", "--json", "--allow-data-loss"), &answer)
+	clustertest.Decode(t, r.pgha(t, remoteHost, "site", "move", "--yes", "--json", "--allow-data-loss", "--take-over"), &answer)
 	announced := answer.Result.LostAfter
 	if announced.Before(start) {
 		t.Fatalf("got %+v, want a recovery point after %s", answer.Result, formatTimestamp(start))

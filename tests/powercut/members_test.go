@@ -73,7 +73,7 @@ var recoverQuorum = Operation{
 	},
 	Run: func(t *testing.T, tr *Trial) {
 		eraseHosts(t, tr, tr.Replica, "witness")
-		args := []string{"recover", "quorum", "--yes"}
+		args := []string{"recover", "quorum", "--yes", "--take-over"}
 		tr.AwaitStatus(t, tr.Primary, "the loss of quorum", func(s api.Status) bool { return s.Leader == "" })
 		tr.CutPower(t, tr.Primary, tr.Command(t, tr.Primary, installed, args...))
 		tr.Boot(t)

@@ -25,8 +25,10 @@ func TestSharedRepository(t *testing.T) {
 
 	w := startWriter(t, c, "n1", "n2")
 	c.AwaitCommit(t, w)
+	c.MustFail(t, "r1", []string{"site", "move", "--yes", "--allow-data-loss"}, "still writing", "--take-over")
 	start := time.Now()
-	moveTo(t, c, "r1", "--allow-data-loss")
+	moveTo(t, c, "r1", "--allow-data-loss", "--take-over")
+	c.CheckData(t, safety.LostCommits, "r1", "SELECT name FROM period", "after lost") // from the archive
 	moved := time.Now()
 	c.AwaitStatus(t, "n1", "the first site to stop", func(s api.Status) bool { return s.Gate == nil || !s.Gate.Open })
 	stopped := time.Now()

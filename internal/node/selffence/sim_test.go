@@ -25,13 +25,12 @@ func (w *simWorld) fail(invariant string, h *simHost) {
 	w.violations = append(w.violations, fmt.Sprintf("%s: %s at %s", invariant, h.member.Name, h.member.Addr))
 }
 
-// runSchedule creates a cluster with a remote replica, runs random steps, and then restores the link and the hosts.
-func runSchedule(t *testing.T, seed uint64, released bool, counts map[string]int) *simWorld {
+// newSimWorld creates a cluster of two data nodes and a witness.
+func newSimWorld(t *testing.T, seed uint64, released bool, counts map[string]int) *simWorld {
 	dir, err := os.MkdirTemp("/dev/shm", "pgha-simulation-") // every mark is synced to disk
 	if err != nil {
 		dir = t.TempDir()
 	}
-	defer func() { _ = os.RemoveAll(dir) }()
 	w := &simWorld{t: t, random: rand.New(rand.NewPCG(seed, 1)), dir: dir, released: released, counts: counts}
 	first := &store{generation: Generation{Number: 1}, voters: map[netip.Addr]bool{netip.MustParseAddr("10.0.0.1"): true},
 		commits: map[int]bool{}}
@@ -39,7 +38,16 @@ func runSchedule(t *testing.T, seed uint64, released bool, counts map[string]int
 	w.join(first, "n1", cluster.RoleData, "")
 	w.join(first, "n2", cluster.RoleData, "")
 	w.join(first, "witness", cluster.RoleWitness, "")
-	w.join(first, "r1", cluster.RoleData, "west")
+	return w
+}
+
+func (w *simWorld) close() { _ = os.RemoveAll(w.dir) }
+
+// runSchedule creates a cluster with a remote replica, runs random steps, and then restores the link and the hosts.
+func runSchedule(t *testing.T, seed uint64, released bool, counts map[string]int) *simWorld {
+	w := newSimWorld(t, seed, released, counts)
+	defer w.close()
+	w.join(w.stores[0], "r1", cluster.RoleData, "west")
 	for range 10 + w.random.IntN(70) {
 		w.runRandomStep()
 		w.checkStoppedHosts()

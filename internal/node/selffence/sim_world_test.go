@@ -56,6 +56,7 @@ type simHost struct {
 	snapshot      *disk
 	snapshotFiles string
 	wasRolledBack bool
+	isIsolated    bool // a test copy in a network of its own
 	hasStopped    bool // and the reason has been checked
 }
 
@@ -104,6 +105,9 @@ func (w *simWorld) hostAt(addr netip.Addr) *simHost {
 }
 
 func (w *simWorld) areLinked(a, b *simHost) bool {
+	if a != b && (a.isIsolated || b.isIsolated) {
+		return false
+	}
 	return a.Monitor != nil && b.Monitor != nil && (!w.linkIsCut || a.member.Site == b.member.Site)
 }
 

@@ -36,8 +36,6 @@ type Manager struct {
 
 	tablespaces tablespaceLog
 
-	openRepositories atomic.Int64 // numbers the configuration files of OpenOwnRepository
-
 	startedAt    time.Time // daemon start
 	readiness    repoReadiness
 	room         repoRoom

@@ -4,9 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -16,27 +13,6 @@ import (
 )
 
 // These methods serve the start of a generation. They need no quorum, and work on a fenced node.
-
-// OpenOwnRepository returns a client of the external repository, or else of this node's local one. repo is 0 if there is neither.
-// The caller must call done.
-func (m *Manager) OpenOwnRepository(ctx context.Context) (r pgbackrest.Runner, repo int, done func(), err error) {
-	path := filepath.Join(m.n.Paths.Backup(), fmt.Sprintf("generation-%d.conf", m.openRepositories.Add(1)))
-	done = func() { _ = os.Remove(path) } // it may not exist
-	v, _ := m.settings.get()
-	if !v.On || v.Settings.Store == "" && v.repoNumber(m.n.Config.Name) == 0 {
-		return r, 0, done, nil
-	}
-	if v.Secrets.Key.IsIdentity() && m.cachedSAS(v.sasScope()).isDue(time.Now()) {
-		_ = m.renewSAS(ctx, v.sasScope()) // the old one may still work
-	}
-	repo, err = m.writeConfig(path, v, func(c *pgbackrest.Config) {
-		c.Repos = slices.DeleteFunc(c.Repos, func(r pgbackrest.Repo) bool { return r.Host != "" })
-		for i := range c.Repos {
-			c.Repos[i].Full = false
-		}
-	})
-	return m.runner(path), repo, done, err
-}
 
 // HasExternalRepository reports whether hosts outside the cluster can reach its repository.
 func (m *Manager) HasExternalRepository() bool {

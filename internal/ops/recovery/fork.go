@@ -38,13 +38,8 @@ func (r *Recovery) forkData(ctx context.Context, run *ops.Run, b sourceState) er
 	v := b.repository
 	f := ops.Fork{Follow: uint32(v.end.Timeline), Rewound: v.isAhead(), Detached: b.detached}
 	f.Above = uint32(r.newestTimeline(v) + timelineDistance(r.Config.Name, r.OtherMembers()) - 1)
-	store, repo, done, err := r.host.Backups.OpenOwnRepository(ctx)
-	defer done()
-	if err != nil && v.isAhead() {
-		return err
-	}
 	if b.data.replay {
-		f.Follow, f.RestoreCommand = v.newer.Timeline, store.ReplayCommand(r.Config.Postgres.DataDir, repo)
+		f.Follow, f.RestoreCommand = v.newer.Timeline, v.store.ReplayCommand(r.Config.Postgres.DataDir, v.repo)
 		// The last file may hold only the start of a record.
 		f.MustReach = (v.end.LSN/v.end.SegmentSize + uint64(max(v.newer.Files-2, 0))) * v.end.SegmentSize
 		run.Report("replaying the archived WAL until %s", formatTime(v.newer.Reaches))
@@ -56,12 +51,12 @@ func (r *Recovery) forkData(ctx context.Context, run *ops.Run, b sourceState) er
 	if err := r.host.ForkData(ctx, f, run.Report); err != nil {
 		return err
 	}
-	return r.deleteConflictingWAL(ctx, store, repo, v)
+	return r.deleteConflictingWAL(ctx, v)
 }
 
 // deleteConflictingWAL deletes the files of old timelines that would block archiving. After its shutdown on the new timeline, the
 // data needs none of them. Marking them as archived would not do, because a promotion queues them again.
-func (r *Recovery) deleteConflictingWAL(ctx context.Context, store pgbackrest.Runner, repo int, v repositoryView) error {
+func (r *Recovery) deleteConflictingWAL(ctx context.Context, v repositoryView) error {
 	wal := filepath.Join(r.Config.Postgres.DataDir, "pg_wal")
 	entries, err := os.ReadDir(wal)
 	if err != nil {
@@ -72,7 +67,7 @@ func (r *Recovery) deleteConflictingWAL(ctx context.Context, store pgbackrest.Ru
 		conflicts := strings.HasSuffix(file, ".partial") // no recovery reads these
 		segment, _ := pgbackrest.ParseSegment(e.Name())  // zero for other files
 		if _, archived := v.listed.Segments[segment]; archived && v.newer.Broken {
-			if conflicts, err = store.Conflicts(ctx, repo, v.archive, file); err != nil {
+			if conflicts, err = v.store.Conflicts(ctx, v.repo, v.archive, file); err != nil {
 				return err
 			}
 		}

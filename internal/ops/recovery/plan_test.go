@@ -34,6 +34,20 @@ func TestDecideRecover(t *testing.T) {
 		{"a node that was replaced, whatever is accepted", func(o *recoverObservation) {
 			o.outOfService, o.req.AllowDataLoss = "of the past", true
 		}, "of the past"},
+		{"a replaced node needs its own flag", func(o *recoverObservation) {
+			o.outOfService, o.replaced, o.req.AllowDataLoss = "of the past", true, true
+		}, "--overrule"},
+		{"a replaced node overrules", func(o *recoverObservation) {
+			o.outOfService, o.replaced, o.req.Repository.Overrule = "of the past", true, true
+		}, ""},
+		{"a removed node cannot", func(o *recoverObservation) { o.outOfService, o.req.Repository.Overrule = "removed", true }, "removed"},
+		{"a detached copy loses nothing", func(o *recoverObservation) { o.commits.Complete, o.req.Detach = false, true }, ""},
+		{"a detached takeover", func(o *recoverObservation) { o.req.Repository.TakeOver, o.req.Detach = true, true }, "omit"},
+		{"no data and no backup", func(o *recoverObservation) { o.databaseProblem, o.req.AllowDataLoss = "none", true }, "none"},
+		{"only a backup", func(o *recoverObservation) { o.databaseProblem, o.repository.archive = "none", "17-1" }, "--allow-data-loss"},
+		{"only a backup, and that is accepted", func(o *recoverObservation) {
+			o.databaseProblem, o.repository.archive, o.req.AllowDataLoss = "none", "17-1", true
+		}, ""},
 		{"a majority", func(o *recoverObservation) { o.quorum = true }, "nothing to recover"},
 		{"another member answers", func(o *recoverObservation) { o.reachable = []string{"n1 answers on 10.0.0.1:2380 (etcd)"} },
 			"n1 answers on 10.0.0.1:2380"},

@@ -23,15 +23,12 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-const (
-	// reachTimeout is how long an unreachable repository delays each check. readTimeout applies once it has answered.
-	reachTimeout = 15 * time.Second
-	readTimeout  = 2 * time.Minute
-)
+// readTimeout limits the listing of a repository that has answered. One that does not is given up much sooner.
+const readTimeout = 2 * time.Minute
 
 // Backups is the part of package backup that a new generation needs.
 type Backups interface {
-	OpenOwnRepository(context.Context) (r pgbackrest.Runner, repo int, done func(), err error)
+	OwnRepository(context.Context) (r *pgbackrest.Runner, local bool, err error)
 	HasExternalRepository() bool
 	StoredGenerations(context.Context, pgbackrest.Runner) ([]selffence.Generation, error)
 	RestartWindowOps() ([]clientv3.Op, error)
@@ -63,28 +60,26 @@ func (r *Recovery) viewWithoutRepository(ctx context.Context) repositoryView {
 }
 
 func (r *Recovery) readArchive(ctx context.Context, v *repositoryView) error {
-	reachCtx, cancel := context.WithTimeoutCause(ctx, reachTimeout, errors.New("the repository does not answer"))
-	defer cancel()
-	store, repo, done, err := r.host.Backups.OpenOwnRepository(reachCtx)
-	defer done()
-	if err != nil || repo == 0 {
+	store, _, err := r.host.Backups.OwnRepository(ctx)
+	if err != nil || store == nil {
 		return err
 	}
-	info, err := store.Info(reachCtx)
+	info, err := store.Info(ctx)
 	for _, status := range info.Repos {
 		err = cmp.Or(err, status.Problem)
 	}
 	if err != nil || len(info.Backups) == 0 {
 		return err
 	}
-	v.archive = info.Backups[len(info.Backups)-1].Archive
-	v.listed, err = store.Archive(ctx, repo, v.archive)
+	last := info.Backups[len(info.Backups)-1]
+	v.store, v.repo, v.archive = *store, last.Repo, last.Archive
+	v.listed, err = store.Archive(ctx, v.repo, v.archive)
 	if err != nil {
 		return err
 	}
 	v.listedAt = time.Now()
 	if v.external {
-		stored, err := r.host.Backups.StoredGenerations(ctx, store)
+		stored, err := r.host.Backups.StoredGenerations(ctx, v.store)
 		if err != nil {
 			return err
 		}
@@ -94,11 +89,11 @@ func (r *Recovery) readArchive(ctx context.Context, v *repositoryView) error {
 			}
 		}
 	}
-	return r.compareWAL(ctx, store, repo, v)
+	return r.compareWAL(ctx, v)
 }
 
 // compareWAL sets v.newer.
-func (r *Recovery) compareWAL(ctx context.Context, store pgbackrest.Runner, repo int, v *repositoryView) error {
+func (r *Recovery) compareWAL(ctx context.Context, v *repositoryView) error {
 	if v.isWriter || v.end.LSN == 0 || !strings.HasPrefix(v.archive, fmt.Sprint(r.Config.PGMajor(), "-")) {
 		return nil
 	}
@@ -117,7 +112,7 @@ func (r *Recovery) compareWAL(ctx context.Context, store pgbackrest.Runner, repo
 		if _, found := v.listed.Segments[segment]; !found {
 			return nil, fs.ErrNotExist
 		}
-		return store.OpenArchived(ctx, repo, segment, r.Paths.BackupRun())
+		return v.store.OpenArchived(ctx, v.repo, segment, r.Paths.BackupRun())
 	})
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -135,16 +130,11 @@ func (r *Recovery) claimRepository(ctx context.Context, run *ops.Run, v reposito
 	if !v.needsWatch(choice) {
 		return choice.TakeOver || choice.Overrule || v.isWriter, nil
 	}
-	store, repo, done, err := r.host.Backups.OpenOwnRepository(ctx)
-	defer done()
-	if err != nil {
-		return false, err
-	}
 	watch := pgbackrest.IdleWatch{First: v.listed, Since: v.listedAt, IsOwn: r.hasFinishedSegment}
 	watch.List = func(ctx context.Context) (pgbackrest.Archive, error) {
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
-		return store.ArchiveFiles(ctx, repo, v.archive)
+		return v.store.ArchiveFiles(ctx, v.repo, v.archive)
 	}
 	switch err := watch.Wait(ctx, run.Report); {
 	case errors.Is(err, pgbackrest.ErrOtherWriter):

@@ -19,6 +19,8 @@ type repositoryView struct {
 	isRunning bool          // this node's PostgreSQL
 	isWriter  bool          // this node is the primary
 
+	store    pgbackrest.Runner
+	repo     int
 	external bool
 	problem  string // why the repository cannot be read, or ""
 	archive  string // of the last backup, or ""
