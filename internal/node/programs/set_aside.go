@@ -178,7 +178,13 @@ func (m *Manager) clearDataDir(ctx context.Context, size uint64, primary string,
 
 // StopDatabase stops Patroni and PostgreSQL.
 func (m *Manager) StopDatabase(ctx context.Context) error {
-	if err := m.Patroni.Stop(ctx); err != nil {
+	stop := m.Patroni.Stop
+	// With neither data nor a primary to copy, Patroni has nothing to finish, but can take its whole grace period to exit.
+	info, err := patroni.InspectDataDir(m.n.Config.Postgres.DataDir)
+	if err == nil && info.State != patroni.DataDirValid && m.n.World().View.Leader == "" {
+		stop = func(ctx context.Context) error { return m.Patroni.StopBy(ctx, unix.SIGKILL) }
+	}
+	if err := stop(ctx); err != nil {
 		return fmt.Errorf("stop Patroni: %w", err)
 	}
 	return m.StopPostgres(ctx)
