@@ -137,6 +137,8 @@ type Backups struct {
 	// DiskLasts estimates the time until unarchived WAL is deleted if the repository stays unreachable. It is set when the disk
 	// is over 70% full and WAL is pending.
 	DiskLasts time.Duration `json:"disk_lasts,omitempty"`
+	// Reach is set in a status without a primary, or if a node with a repository does not answer.
+	Reach *BackupReach `json:"reach,omitempty"`
 }
 
 // Place describes where the backups are stored.
@@ -156,14 +158,6 @@ func (b *Backups) Lines(now time.Time) []string {
 		return []string{fmt.Sprintf("times after %s are not restorable yet: %s must first receive a newer full backup",
 			TargetTime(b.Since), b.Place())}
 	}
-	to := "the end of the archived WAL" // only a primary that archives knows that time
-	if !b.To.IsZero() {
-		to = TargetTime(b.To)
-	}
-	period := fmt.Sprintf("restorable to any time from %s to %s, from %s", TargetTime(b.From), to, b.Place())
-	if c := b.Check; c != nil && c.Problem != "" && !b.LastFull.Started.After(c.Started) {
-		period = fmt.Sprintf("backups and WAL from %s to %s are in %s, but their restore check failed", TargetTime(b.From), to, b.Place())
-	}
 	schedule := []string{"last full " + formatBackupTime(*b.LastFull)}
 	if b.Last != nil && !b.Last.Full {
 		schedule = append(schedule, "last incremental "+formatBackupTime(*b.Last))
@@ -171,7 +165,7 @@ func (b *Backups) Lines(now time.Time) []string {
 	if !b.Next.IsZero() {
 		schedule = append(schedule, "next "+formatDateTime(b.Next))
 	}
-	out := []string{period, strings.Join(schedule, ", "), "last restore check " + b.CheckText()}
+	out := []string{b.describeWindow(), strings.Join(schedule, ", "), "last restore check " + b.CheckText()}
 	if !b.NewTablespace.IsZero() {
 		out = append(out, "later times are not restorable until a backup has the new tablespace: one starts soon, or run pgha backup now")
 	}

@@ -78,7 +78,7 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	if s.Gate != nil {
 		o.lastPrimary, s.Gate.Failovers = s.Gate.Last, n.Failovers(ctx, 5)
 	}
-	s.Backups = w.Backups.With(reports[o.leader].Postgres.Archive, s.At)
+	s.Backups = w.Backups.With(reports[o.leader].Postgres.Archive, s.At).Within(reports, o.leader != "")
 	o.problems = slices.Concat(maintenanceConditions(w.Members, s.At), orphanMembers(w.Members, etcd.Members),
 		s.Backups.Conditions(n.Now()), caExpiry(self.Trusted, n.Now(), 0, caUrgentWindow),
 		api.ClosedGate(o.leader, reports[o.leader].Gate))
