@@ -338,6 +338,10 @@ func backupKeyCommand() *cli.Command {
 			fmt.Fprintln(os.Stderr, "\n"+
 				"Keep this key in a password manager, not on the cluster's hosts: anyone who has it can read all backups.\n"+
 				"If all hosts are lost, run on a new host: pgha init --restore-file FILE")
+			if k.Store == "" {
+				fmt.Fprintln(os.Stderr, "The backups are only on the data nodes' disks, so that command also needs --store file://DIR, "+
+					"with a copy of one node's\n/var/lib/pgha/backup/repo. For an off-site repository: pgha backup on STORE")
+			}
 			if k.Problem != "" {
 				fmt.Fprintln(os.Stderr, "Warning: a restore with this key would currently be incomplete: "+k.Problem)
 			}

@@ -63,6 +63,11 @@ func readRecoveryKey(c *cli.Context) (key backup.RecoveryKey, err error) {
 	switch file := c.String("restore-file"); {
 	case file != "" && text != "":
 		return key, errors.New("give the key with --restore or with --restore-file, not with both")
+	case isDirectory(file):
+		if key, err = backup.FindLocalKey(file); err != nil {
+			return key, err
+		}
+		text = key.String()
 	case file != "":
 		if _, err := backup.ParseRecoveryKey(file); err == nil { // the error for a missing file would print the key
 			return key, errors.New("--restore-file takes the name of a file, not the recovery key: save the key in a file")
@@ -84,6 +89,11 @@ func readRecoveryKey(c *cli.Context) (key backup.RecoveryKey, err error) {
 		}
 	}
 	return withRepoKey(c, key)
+}
+
+func isDirectory(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
 }
 
 // withRepoKey replaces the access key in a recovery key with the contents of --key-file, or with a managed identity.

@@ -39,5 +39,8 @@ func (r *restoreRun) checkRestorable(ctx context.Context, cfg config.File) error
 		r.Progress("note: the floating address is not restored: %v", err)
 		r.saved.Settings.Floating = nil
 	}
+	if r.Key.Local {
+		return nil // no node writes to a copy of a lost node's disk
+	}
 	return r.restorer.WaitArchiveIdle(ctx, r.target, r.Progress)
 }

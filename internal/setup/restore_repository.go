@@ -89,7 +89,7 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 	for _, line := range slices.Concat(r.describeBackup(ctx), r.describeStoreTime(r.target.LastArchived()), r.restorer.Losses()) {
 		r.Progress("%s", line)
 	}
-	if !r.Clone && (bundle.Legacy || r.StoreMoved) {
+	if !r.Clone && (bundle.Legacy || r.StoreMoved || r.Key.Local) {
 		r.Progress("warning: lost hosts that run an older pgha, or use another copy of the repository, " +
 			"cannot detect this restore and would accept writes: destroy them, or run pgha reset there")
 	}
@@ -113,6 +113,9 @@ func (r *restoreRun) listBackups(ctx context.Context, engine pgbackrest.Runner) 
 	switch refusal, ok := errors.AsType[*pgbackrest.Error](err); {
 	case !ok:
 		return info.Backups, err
+	case r.Key.Local && strings.Contains(refusal.Output, "Permission denied"):
+		return nil, fmt.Errorf("the user postgres cannot read the backups: let it enter the directories above them, and run: "+
+			"chown postgres: %s %[2]s && chown -R postgres: %[2]s/archive %[2]s/backup", filepath.Dir(r.Key.LocalDir()), r.Key.LocalDir())
 	case refusal.IsKeyRejected():
 		return nil, r.adviseAccessKey(err)
 	}

@@ -63,29 +63,19 @@ func (m *Manager) bundleKey() ([]byte, error) {
 var bundleWriteMu sync.Mutex
 
 // storeBundle stores the cluster's present state twice, so that one damaged file does not prevent a recovery.
-// Repositories on the nodes' own disks get no bundle, because they have no recovery key.
+// With local backups, the second copy is the other node's.
 func (m *Manager) storeBundle(ctx context.Context, engine Engine, repo int) error {
 	store, ok := engine.(attacher)
-	if !ok || m.host.State == nil || repo != externalRepo {
+	if !ok || m.host.State == nil {
 		return nil
+	}
+	if repo != externalRepo {
+		return m.storeLocalBundle(ctx)
 	}
 	bundleWriteMu.Lock()
 	defer bundleWriteMu.Unlock()
 	g := m.host.Generation()
-	g.Former = nil
-	state, err := m.host.State(ctx)
-	if err != nil {
-		return err
-	}
-	plain, err := json.Marshal(Bundle{SegmentSize: segmentSize(m.n.Config.Postgres.DataDir), State: state, Generation: g})
-	if err != nil {
-		return fmt.Errorf("encode the recovery bundle: %w", err)
-	}
-	key, err := m.bundleKey()
-	if err != nil {
-		return err
-	}
-	data, err := cluster.Encrypt(cluster.SealingKey(key), m.n.State.ClusterID, bundleLabel, plain)
+	data, err := m.sealBundle(ctx, g)
 	if err != nil {
 		return err
 	}
@@ -94,6 +84,24 @@ func (m *Manager) storeBundle(ctx context.Context, engine Engine, repo int) erro
 		return toRefusal(err)
 	}
 	return toRefusal(store.Attach(ctx, name+copySuffix, data))
+}
+
+// sealBundle returns the encrypted bundle of the cluster's present state.
+func (m *Manager) sealBundle(ctx context.Context, g selffence.Generation) ([]byte, error) {
+	g.Former = nil
+	state, err := m.host.State(ctx)
+	if err != nil {
+		return nil, err
+	}
+	plain, err := json.Marshal(Bundle{SegmentSize: segmentSize(m.n.Config.Postgres.DataDir), State: state, Generation: g})
+	if err != nil {
+		return nil, fmt.Errorf("encode the recovery bundle: %w", err)
+	}
+	key, err := m.bundleKey()
+	if err != nil {
+		return nil, err
+	}
+	return cluster.Encrypt(cluster.SealingKey(key), m.n.State.ClusterID, bundleLabel, plain)
 }
 
 var errNoBundle = cluster.Errorf(cluster.CodeConflict, "the repository has no readable recovery bundle, "+
@@ -105,6 +113,10 @@ var errNoBundle = cluster.Errorf(cluster.CodeConflict, "the repository has no re
 func (k RecoveryKey) Bundles(ctx context.Context, store attacher, repo int, backups []pgbackrest.Backup) (
 	all []Bundle, damaged []string, err error,
 ) {
+	if k.Local {
+		bundle, err := k.localBundle()
+		return []Bundle{bundle}, nil, err
+	}
 	files, err := store.Attachments(ctx, repo)
 	if err != nil {
 		return nil, nil, err

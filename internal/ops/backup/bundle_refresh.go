@@ -45,9 +45,13 @@ func (m *Manager) bundleJob(isPrimary func() bool) schedule.Job {
 	}
 }
 
-// needsBundle is false during a restore or the switch to another major version: a new host could not finish either.
 func needsBundle(v storedSettings, w node.World) bool {
-	return v.On && v.Settings.Store != "" && w.Restoring == nil && (w.Major == nil || w.Major.Done || w.Major.Phase == "copy")
+	return v.On && v.Settings.Store != "" && isRestorableState(w)
+}
+
+// isRestorableState is false during a restore or the switch to another major version: a new host could not finish either.
+func isRestorableState(w node.World) bool {
+	return w.Restoring == nil && (w.Major == nil || w.Major.Done || w.Major.Phase == "copy")
 }
 
 // bundleInputs returns the values whose change outdates a bundle. etcd's revision would not do: it grows with every heartbeat.

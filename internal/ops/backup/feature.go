@@ -34,6 +34,7 @@ func (m *Manager) Feature(runner *ops.Runner, isPrimary func() bool) ops.Feature
 			m.diskGuardJob(isPrimary),
 			m.placementJob(isPrimary),
 			m.bundleJob(isPrimary),
+			m.localBundleJob(),
 			m.bundleProblemJob(isPrimary),
 			m.generationsJob(isPrimary),
 			m.conflictJob(isPrimary),

@@ -31,6 +31,8 @@ type RecoveryKey struct {
 	// State decrypts the recovery bundle. It is separate from the repository passphrase, because the PostgreSQL user knows that
 	// and must not obtain the cluster's CA.
 	State []byte `json:"state"`
+	// Local marks the key of the repositories on the nodes' disks, which are not encrypted.
+	Local bool `json:"local,omitempty"`
 }
 
 // keyPrefix starts a recovery key. Its number increases with every incompatible format.
@@ -117,6 +119,8 @@ func (k RecoveryKey) MovedTo(location string, hasKey bool) (RecoveryKey, error) 
 	switch {
 	case to.Kind == pgbackrest.Directory:
 		k.Secrets.Key = pgbackrest.Key{}
+	case k.Local:
+		return k, errors.New("local backups are read from a directory: copy or mount them, and name it as file:///PATH")
 	case !hasKey && (to.Kind != from.Kind || to.Account != from.Account || to.Endpoint != from.Endpoint):
 		// A SAS token would be disclosed to the other server.
 		return k, fmt.Errorf("the recovery key has no access key for %s: add --key-file FILE, or --identity on Azure", to)
@@ -150,6 +154,7 @@ func (k RecoveryKey) WriteRestoredSettings(
 // restoredSettings adapts v for a cluster that was restored with k.
 func (k RecoveryKey) restoredSettings(v storedSettings, edited bool, now time.Time) storedSettings {
 	switch {
+	case k.Local: // the new hosts start repositories of their own, and the copy stays as it is
 	case edited: // the recovery key that the operator saved is outdated
 		for i, former := range v.Former {
 			if former.Secrets.Key.IsIdentity() && k.Secrets.Key.IsIdentity() && former.Secrets.Key == v.Secrets.Key {
@@ -175,18 +180,11 @@ func (m *Manager) exportRecoveryKey(ctx context.Context) (out api.BackupKey, err
 	if !v.On {
 		return out, cluster.Errorf(cluster.CodeConflict, "backups are off, so there is no recovery key: pgha backup on STORE")
 	}
-	if v.Settings.Store == "" {
-		return out, cluster.Errorf(cluster.CodeConflict, "the backups are only on the data nodes' disks and would be lost with them: "+
-			"set up an off-site repository with pgha backup on STORE")
-	}
-	state, err := m.bundleKey()
+	key, err := m.recoveryKey(v)
 	if err != nil {
 		return out, err
 	}
-	out = api.BackupKey{
-		Key:     RecoveryKey{v.Settings.Store, m.n.State.ClusterID, v.Secrets, state}.String(),
-		Cluster: m.n.State.ClusterName, ClusterID: m.n.State.ClusterID, Store: v.Settings.Store,
-	}
+	out = api.BackupKey{Key: key.String(), Cluster: m.n.State.ClusterName, ClusterID: m.n.State.ClusterID, Store: v.Settings.Store}
 	v.KeyShown = time.Now().UTC().Truncate(time.Second)
 	if err := m.putSettings(ctx, v, rev); err != nil {
 		return api.BackupKey{}, err
@@ -209,6 +207,9 @@ func (m *Manager) refreshBundle(ctx context.Context) error {
 	engine, repo := m.host.Engine()
 	if engine == nil {
 		return errors.New("backups are off on this node")
+	}
+	if repo == 0 {
+		return nil // the nodes with a repository refresh their own bundles
 	}
 	info, err := readRepoInfo(ctx, engine, repo)
 	if err != nil {

@@ -1,0 +1,167 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/schedule"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// Local backups start by default, so nobody may have saved a key. Each node therefore keeps the recovery bundle and its key in its
+// own repository. Only root can read them: PostgreSQL's user owns the rest, and must not obtain the CA's key.
+const (
+	localKeyFile    = "recovery-key"
+	localBundleFile = "recovery-bundle"
+)
+
+// maxKeyFileBytes is far above the length of a key.
+const maxKeyFileBytes = 64 << 10
+
+// recoveryKey returns the key of the repository in v.
+func (m *Manager) recoveryKey(v storedSettings) (RecoveryKey, error) {
+	state, err := m.bundleKey()
+	if v.Settings.Store == "" {
+		return RecoveryKey{Store: directoryStore(localRepoDir(m.n)), ClusterID: m.n.State.ClusterID, State: state, Local: true}, err
+	}
+	return RecoveryKey{Store: v.Settings.Store, ClusterID: m.n.State.ClusterID, Secrets: v.Secrets, State: state}, err
+}
+
+func directoryStore(dir string) string {
+	return pgbackrest.Store{Kind: pgbackrest.Directory, Path: dir}.String()
+}
+
+func (m *Manager) localRepoFile(name string) string {
+	return filepath.Join(localRepoDir(m.n), m.n.State.ClusterID, name)
+}
+
+// localBundleJob keeps the bundle in this node's repository current.
+func (m *Manager) localBundleJob() schedule.Job {
+	var r bundleRefresher
+	var v storedSettings
+	return schedule.Job{
+		Name: "store the recovery bundle on this disk", Every: pollInterval,
+		While: func() bool {
+			v, _ = m.settings.get()
+			return v.On && v.usesLocalRepos() && v.repoNumber(m.n.Config.Name) != 0 && m.host.Generation().Number > 0
+		},
+		Run: func(ctx context.Context) error {
+			w := m.n.World()
+			if !w.ViewFresh || !isRestorableState(w) || !m.hasLocalRepo() {
+				return nil
+			}
+			if !isPrivate(m.localRepoFile(localKeyFile)) || !isPrivate(m.localRepoFile(localBundleFile)) {
+				r.inputs = nil
+			}
+			r.refresh(bundleInputs(v, w), time.Now(), func() error { return m.storeLocalBundle(ctx) })
+			m.n.ProblemContext(ctx, api.CodeRecoveryBundle, r.problem)
+			return nil
+		},
+		Stop: func() {
+			r = bundleRefresher{}
+			m.n.Problem(api.CodeRecoveryBundle, nil)
+		},
+	}
+}
+
+func isPrivate(path string) bool {
+	info, err := os.Lstat(path)
+	return err == nil && info.Mode() == 0o600 && isOwn(info)
+}
+
+func isOwn(info fs.FileInfo) bool {
+	stat, ok := info.Sys().(*syscall.Stat_t)
+	return ok && int(stat.Uid) == os.Geteuid()
+}
+
+// storeLocalBundle writes the bundle and its key into this node's repository.
+func (m *Manager) storeLocalBundle(ctx context.Context) error {
+	bundleWriteMu.Lock()
+	defer bundleWriteMu.Unlock()
+	data, err := m.sealBundle(ctx, m.host.Generation())
+	if err != nil {
+		return err
+	}
+	key, err := m.recoveryKey(storedSettings{})
+	if err != nil {
+		return err
+	}
+	if err := fsx.WriteFile(m.localRepoFile(localBundleFile), data, 0o600, os.Geteuid(), os.Getegid()); err != nil {
+		return err
+	}
+	return fsx.WriteFile(m.localRepoFile(localKeyFile), []byte(key.String()+"\n"), 0o600, os.Geteuid(), os.Getegid())
+}
+
+// LocalDir returns the cluster's directory in the repository of a local key.
+func (k RecoveryKey) LocalDir() string {
+	store, _ := pgbackrest.ParseStore(k.Store) // OpenRepository refuses an invalid one
+	return filepath.Join(store.Path, k.ClusterID)
+}
+
+// localBundle reads the bundle in the repository of a local key.
+func (k RecoveryKey) localBundle() (Bundle, error) {
+	bundle, err := k.decryptBundle(fsx.ReadFile(filepath.Join(k.LocalDir(), localBundleFile)))
+	if isMissingOrDamaged(err) {
+		return bundle, fmt.Errorf("the file %s in %s is missing or damaged: copy the repository again as root, or use that of the other node",
+			localBundleFile, k.LocalDir())
+	}
+	return bundle, err
+}
+
+// FindLocalKey returns the key in a node's repository, which was copied or mounted to dir. dir may also be the cluster's
+// directory in it.
+func FindLocalKey(dir string) (RecoveryKey, error) {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return RecoveryKey{}, err
+	}
+	files, _ := fs.Glob(os.DirFS(dir), localKeyFile) // the patterns are valid
+	if len(files) == 0 {
+		files, _ = fs.Glob(os.DirFS(dir), "*/"+localKeyFile)
+	}
+	switch {
+	case len(files) == 0:
+		return RecoveryKey{}, fmt.Errorf("%s has no file %s: name a copy that root made of a data node's /var/lib/pgha/backup/repo, "+
+			"or a file with the output of pgha backup key", dir, localKeyFile)
+	case len(files) > 1:
+		return RecoveryKey{}, fmt.Errorf("%s has the backups of several clusters: name one of its directories", dir)
+	}
+	file := filepath.Join(dir, files[0])
+	key, err := readOwnKey(file)
+	if err != nil {
+		return key, err
+	}
+	key.Store = directoryStore(filepath.Dir(filepath.Dir(file)))
+	if filepath.Base(filepath.Dir(file)) != key.ClusterID {
+		return key, fmt.Errorf("%s must have the cluster's ID as its name: rename it to %s", filepath.Dir(file), key.ClusterID)
+	}
+	return key, nil
+}
+
+// readOwnKey refuses a file that PostgreSQL's user may have replaced: the key decides which CA the restored cluster trusts.
+func readOwnKey(file string) (RecoveryKey, error) {
+	f, err := fsx.Open(file)
+	if err != nil {
+		return RecoveryKey{}, err
+	}
+	defer func() { _ = f.Close() }()
+	info, statErr := f.Stat()
+	text, err := io.ReadAll(io.LimitReader(f, maxKeyFileBytes))
+	if err := errors.Join(statErr, err); err != nil {
+		return RecoveryKey{}, fmt.Errorf("read the recovery key: %w", err)
+	}
+	if !isOwn(info) {
+		return RecoveryKey{}, fmt.Errorf("the recovery key does not belong to root, so another user may have replaced it: "+
+			"if only your copy has changed its owner, run chown root: %s", file)
+	}
+	return ParseRecoveryKey(string(text))
+}
