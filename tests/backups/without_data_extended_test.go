@@ -68,7 +68,7 @@ func (r testRig) loseBothDataDirs(t *testing.T) {
 	r.CheckData(t, safety.WrongRestoredData, "n1", listRows, "a", "--beside")
 	r.MustRun(t, "n1", "restore", "drop", "--yes")
 	r.MustFail(t, "n1", []string{"restore", "--yes", "--to", "point:unknown"}, "no restore point")
-	t.Log(r.MustRun(t, "n2", "restore", "--yes", "--to", "latest", "--discard"))
+	r.MustRun(t, "n2", "restore", "--yes", "--to", "latest", "--discard")
 	r.AwaitHealthy(t)
 	r.CheckData(t, safety.WrongRestoredData, "n2", listRows, "a", "--node", "n2")
 }
@@ -88,7 +88,7 @@ func (r testRig) losePrimaryAndData(t *testing.T) {
 	if !strings.Contains(strings.Join(strings.Fields(plan), " "), primary+" may hold newer commits") {
 		t.Errorf("the plan does not name %s: %s", primary, plan)
 	}
-	t.Log(plan, r.MustRun(t, other, "restore", "--yes", "--to", "latest"))
+	r.MustRun(t, other, "restore", "--yes", "--to", "latest")
 	clustertest.Must(t, r.PowerOn(timeoutCtx(t, waitTimeout), primary))
 	if leader := r.AwaitHealthy(t).Leader; leader != other {
 		t.Errorf("%s is the primary", leader)

@@ -12,7 +12,7 @@ import (
 
 func TestRecoveryKey(t *testing.T) {
 	k := RecoveryKey{"azure://acme/backups/pg", "5c2d4d4e-7c2f-4d0c-9d5e-0d8f6f7a1b2c",
-		Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{ID: "me", Secret: "a2V5"}}, []byte("state")}
+		Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{ID: "me", Secret: "a2V5"}}, []byte("state"), false}
 	text := k.String()
 	var wrapped strings.Builder
 	for line := range slices.Chunk([]byte(text), 76) {

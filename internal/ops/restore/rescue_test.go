@@ -1,0 +1,98 @@
+package restore
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/pg/pgbackrest"
+)
+
+func emptyNode(timeline int, lsn uint64) DataNode {
+	return DataNode{InService: true, Data: api.DataDirMissing, Repository: api.Repository{Timeline: timeline, LSN: lsn}}
+}
+
+// outageOf is seen from n2, after the loss of the primary n1.
+func outageOf(n1, n2 DataNode) Outage {
+	n1.Name, n2.Name = "n1", "n2"
+	return Outage{Self: "n2", LastPrimary: "n1", Nodes: []DataNode{n1, n2}}
+}
+
+func TestDecideRescue(t *testing.T) {
+	empty, unmounted := emptyNode(1, 5), DataNode{InService: true, Data: api.DataDirUnmounted}
+	passive := emptyNode(9, 9)
+	passive.Passive = true
+	for name, tc := range map[string]struct {
+		n1, n2 DataNode
+		want   string // the node, the absent nodes and those that may be newer; or the refusal
+	}{
+		"equal repositories":      {empty, empty, "{n1 [] []}"},
+		"more WAL":                {empty, emptyNode(1, 6), "{n2 [] []}"},
+		"a later timeline":        {empty, emptyNode(2, 4), "{n2 [] []}"},
+		"silent":                  {DataNode{}, empty, "{n2 [n1] [n1]}"},
+		"fenced with data":        {DataNode{Data: api.DataDirPresent}, empty, "{n2 [n1] [n1]}"},
+		"fenced without data":     {DataNode{Data: api.DataDirMissing}, empty, "{n2 [n1] []}"},
+		"data that cannot start":  {DataNode{InService: true, Data: api.DataDirPresent, CannotStart: true}, empty, "{n2 [] [n1]}"},
+		"another disk unmounted":  {unmounted, empty, "{n2 [n1] [n1]}"},
+		"a passive node":          {passive, empty, "{n2 [] []}"},
+		"only a passive node":     {DataNode{}, passive, "no data node can become the primary"},
+		"this disk unmounted":     {empty, unmounted, "the data disk of n2 is not mounted"},
+		"usable data":             {DataNode{InService: true, Data: api.DataDirPresent}, empty, "the data on n1 may have commits"},
+		"a node that doesn't say": {DataNode{InService: true, CannotStart: true}, empty, "the data on n1 may have commits"},
+	} {
+		got, err := DecideRescue(outageOf(tc.n1, tc.n2))
+		if text := fmt.Sprint(got, err); !strings.Contains(text, tc.want) {
+			t.Errorf("%s: got %s, want %s", name, text, tc.want)
+		}
+	}
+}
+
+func TestOnlyRescueIgnoresSilentNode(t *testing.T) {
+	for name, tc := range map[string]struct {
+		request
+		want step
+	}{
+		"latest":                    {request{}, stepBegin},
+		"a restore point":           {request{to: target{point: "p"}}, stepBegin},
+		"it still renews its lease": {request{leader: "n1"}, ""},
+		"an undo":                   {request{undo: true, restoreState: restoreState{Last: &operation{}}}, ""},
+	} {
+		tc.outage, tc.unreachable = outageOf(DataNode{}, emptyNode(1, 5)), []string{"n1"}
+		if got, err := decideStep(tc.request); got != tc.want {
+			t.Errorf("%s: got %q, %v", name, got, err)
+		}
+	}
+	interrupted := request{unreachable: []string{"n1"}}
+	interrupted.Current = &operation{Phase: phaseSwap, Rescue: &Rescue{Absent: []string{"n1"}}}
+	if got := decideInterrupted(interrupted, ""); got != stepResume {
+		t.Errorf("an interrupted rescue: %q", got)
+	}
+}
+
+// The backup is in file 2. Timeline 2 has the files 4 and 5.
+func TestDescribeRepository(t *testing.T) {
+	for _, size := range []uint64{1 << 20, 16 << 20, 64 << 20} {
+		for missing, wantLast := range map[uint32]uint64{0: 5, 5: 4, 4: 3, 3: 2, 2: 0} {
+			stored := pgbackrest.Archive{
+				Segments: map[pgbackrest.Segment]time.Time{}, Forks: map[uint32]pgbackrest.Fork{2: {Parent: 1, LSN: 4 * size}},
+			}
+			for file := uint32(2); file <= 5; file++ {
+				if file != missing {
+					stored.Segments[pgbackrest.Segment{Timeline: file / 2, File: file}] = time.Unix(int64(file), 0)
+				}
+			}
+			first := pgbackrest.Segment{Timeline: 1, File: 2}
+			e := listOnlyEngine{
+				backups:  []pgbackrest.Backup{{Repo: 1, From: first, To: first, StopLSN: 2*size + 99, Archive: "15-1"}},
+				archives: map[string]pgbackrest.Archive{"15-1": stored},
+			}
+			got := describeRepository(selector{}.plan(t.Context(), e, target{archiveEnd: true}))
+			reaches := got.LSN == (wantLast+1)*size && got.Until.Unix() == int64(wantLast) && got.Timeline == int(wantLast/2)
+			if wantLast == 0 && got.State != api.RepositoryEmpty || wantLast != 0 && !reaches {
+				t.Errorf("files of %d bytes, without file %d: %+v", size, missing, got)
+			}
+		}
+	}
+}
