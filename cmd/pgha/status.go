@@ -80,7 +80,8 @@ func showOfflineStatus(ctx context.Context, w io.Writer, paths config.Paths, asJ
 	reason, todo := diagnoseDaemonDown(ctx, paths, cause)
 	if asJSON {
 		conditions := api.Conditions{api.CodeStateUnknown.New(reason, strings.Join(todo, "; "))}
-		status := map[string]any{"health": api.Unknown, "verdict": reason, "to_do": todo, "conditions": conditions}
+		status := map[string]any{"health": api.Unknown, "verdict": reason, "to_do": todo, "conditions": conditions,
+			"next_steps": offlineSteps(paths, cause, conditions[0].String())}
 		if err := printJSON(w, status); err != nil {
 			return err
 		}

@@ -61,7 +61,7 @@ func TestDecide(t *testing.T) {
 			"start_host n1; run n2 pgha recover quorum --allow-data-loss"},
 		"a wrong clock hides the primary": {func(f *Facts, _, _ member) {
 			losePrimary(f)
-			f.LockedOut, f.Obstacles = []string{"n1"}, api.Conditions{{Node: "n2"}}
+			f.LockedOut, f.Obstacles = []string{"n1"}, api.Conditions{{Node: "n2", Message: "the clock is wrong"}}
 		}, "repair_host n2; ask_node n1"},
 		"cut off": {func(f *Facts, _, _ member) { losePrimary(f); f.Quorum = QuorumElsewhere }, "wait; ask_node w"},
 		"replaced": {func(_ *Facts, _, n2 member) { n2.OutOfService = api.CodeGenerationReplaced },
