@@ -43,6 +43,8 @@ type RecoverySource struct {
 	// Complete and Text are the Complete and Holds of the node's [RecoverPlan].
 	Complete bool   `json:"complete,omitempty"`
 	Text     string `json:"text,omitempty"`
+	// Unusable says why PostgreSQL would not start on the node's data.
+	Unusable string `json:"unusable,omitempty"`
 	// Snapshot is the path of the newest snapshot that the node can restore.
 	Snapshot string `json:"snapshot,omitempty"`
 	// NeedsSnapshot is set if the node's own etcd data cannot be read.

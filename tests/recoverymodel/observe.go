@@ -51,6 +51,9 @@ func (s State) report(m Member) api.Report {
 		r.Postgres = api.PostgresReport{Role: api.Replica, Timeline: 1, LSN: uint64(m.data)}
 		r.Gate.Behind = m.data < s.watermark && !m.isReverted
 	}
+	if m.cannotStart() {
+		r.Postgres.Failure = "PANIC"
+	}
 	if m.Name == s.Primary {
 		r.Postgres.Role, r.Gate.Open, r.Gate.OpenAs = api.Primary, true, string(gate.ModeOwner)
 	}
@@ -61,7 +64,7 @@ func (m Member) dataDir() api.DataDir {
 	switch {
 	case m.isUnmounted:
 		return api.DataDir{State: api.DataDirUnmounted, Path: "/data"}
-	case m.data == noData:
+	case m.data == noData && !m.cannotStart():
 		return api.DataDir{State: api.DataDirMissing, Blocked: m.hasRemains}
 	}
 	return api.DataDir{State: api.DataDirPresent}
@@ -82,6 +85,9 @@ func (s State) recoverySource(m Member) api.RecoverySource {
 	source := api.RecoverySource{Text: "examined", Snapshot: "/last.snap", NeedsSnapshot: m.lacksEtcd}
 	if m.hasData() {
 		source.Complete, source.Timeline, source.LSN = !m.isFenced, 1, uint64(m.data)
+	}
+	if m.cannotStart() {
+		source.Unusable = "its WAL is missing"
 	}
 	return source
 }

@@ -69,6 +69,7 @@ func (s State) choose(steps api.NextSteps) api.NextStep {
 	for _, step := range steps {
 		switch {
 		case step.Action == api.StepStartHost && s.member(step.Node).power != off:
+		case step.Action == api.StepRepairHost:
 		case step.Action == api.StepReachRepository && s.Backups != Unreachable:
 		case step.Action == api.StepProvideHost && step.Node == "" && s.Backups != OffSite && s.Backups != Unreachable:
 		default:

@@ -125,7 +125,7 @@ func TestNoNodeIsErasedWithoutPrimary(t *testing.T) {
 					t.Fatalf("%s advises %s in %+v: %s", name, command, s, text)
 				}
 			}
-			if s.count(func(m Member) bool { return !m.IsWitness && m.power == on && m.data == noData }) == 2 &&
+			if s.count(func(m Member) bool { return !m.IsWitness && m.power == on && m.dataDir().State == api.DataDirMissing }) == 2 &&
 				(strings.Contains(status.Promise.Text, "every acknowledged") || !status.Conditions.Has(api.CodeDataMissing)) {
 				t.Fatalf("%s hides the missing data in %+v: %s; %s", name, s, status.Verdict, status.Promise.Text)
 			}
@@ -135,7 +135,9 @@ func TestNoNodeIsErasedWithoutPrimary(t *testing.T) {
 
 func TestUnknownFactLosesNothing(t *testing.T) {
 	forget := map[string]func(*api.Report){
-		"data":       func(r *api.Report) { r.DataDir, r.Postgres = api.DataDir{}, api.PostgresReport{} },
+		"data": func(r *api.Report) {
+			r.DataDir, r.Postgres, r.Recovery = api.DataDir{}, api.PostgresReport{}, api.RecoverySource{}
+		},
 		"repository": func(r *api.Report) { r.Repository = api.Repository{} },
 	}
 	for s := range reachable() {

@@ -35,6 +35,7 @@ type Member struct {
 
 	data, repository int // where the WAL of the database and of the local repository ends
 	hasRemains       bool
+	looksWhole       bool // the remains pass for a database, until PostgreSQL starts
 	isUnmounted      bool
 	lacksEtcd        bool
 	isReverted       bool
@@ -42,6 +43,8 @@ type Member struct {
 }
 
 func (m Member) votes() bool { return m.power == on && !m.lacksEtcd && !m.isFenced }
+
+func (m Member) cannotStart() bool { return m.hasRemains && m.looksWhole }
 
 func (m Member) hasData() bool { return m.data != noData && !m.isUnmounted }
 
@@ -86,6 +89,7 @@ var faults = []fault{
 	}},
 	{"without data", true, func(m *Member) { m.data = noData }},
 	{"with remains of data", true, func(m *Member) { m.data, m.hasRemains = noData, true }},
+	{"unable to start", true, func(m *Member) { m.data, m.hasRemains, m.looksWhole = noData, true, true }},
 	{"with a new disk", true, func(m *Member) { m.data, m.repository = noData, noData }},
 	{"unmounted", true, func(m *Member) { m.isUnmounted = true }},
 }

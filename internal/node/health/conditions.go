@@ -142,6 +142,9 @@ func stoppedServers(o observation, f nextstep.Facts) (out api.Conditions) {
 			continue
 		}
 		remedy := cmp.Or(m.StartFailure, "pgha logs patroni")
+		if steps := nextstep.ForMember(f, m); len(steps) > 1 {
+			remedy += "; " + steps[1:].String()
+		}
 		if o.paused { // a paused Patroni starts nothing
 			remedy = "pgha resume starts it"
 		}

@@ -10,6 +10,7 @@
 package nextstep
 
 import (
+	"cmp"
 	"slices"
 
 	"pgha/api"
@@ -87,5 +88,7 @@ func hasData(m api.MemberStatus) bool {
 }
 
 func failsToStart(m api.MemberStatus) bool {
-	return isInService(m) && m.Postgres == "" && m.StartFailure != "" && !m.DataDir.IsAbsent()
+	return m.Postgres == "" && startFailure(m) != "" && !m.DataDir.IsAbsent()
 }
+
+func startFailure(m api.MemberStatus) string { return cmp.Or(m.StartFailure, m.Recovery.Unusable) }

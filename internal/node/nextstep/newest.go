@@ -211,6 +211,7 @@ func rebuild(f Facts) choice {
 		NextStep: api.NextStep{Action: api.StepProvideHost, Command: "pgha init --restore-file FILE",
 			Loses:     "the commits that were not archived",
 			StopFirst: names(f.membersWhere(func(m api.MemberStatus) bool { return m.Reachable }))},
-		reason: "a witness has no data, but a backup repository can rebuild the cluster (pgha help disaster-recovery)",
+		reason: "a witness has no data, but the backups can rebuild the cluster: FILE has the recovery key, or is a copy of " +
+			"a data node's local repository (pgha help disaster-recovery)",
 	}
 }

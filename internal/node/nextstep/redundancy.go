@@ -65,6 +65,7 @@ func ForMember(f Facts, m api.MemberStatus) api.NextSteps {
 }
 
 func restartReplica(f Facts, m api.MemberStatus) api.NextSteps {
+	reinit := run(f.commandNode(), "pgha reinit "+m.Name)
 	needsCopy := m.DataDir.Blocked || m.Astray != "" && m.Astray != patroni.NoSlotForRewind
 	switch {
 	case !isDataNode(m), m.Postgres != "" && !needsCopy:
@@ -72,11 +73,12 @@ func restartReplica(f Facts, m api.MemberStatus) api.NextSteps {
 	case f.Paused: // a paused Patroni starts and copies nothing
 		return api.NextSteps{run(f.commandNode(), "pgha resume")}
 	case needsCopy:
-		return unlessLastIntactCopy(f, m, run(f.commandNode(), "pgha reinit "+m.Name))
+		return unlessLastIntactCopy(f, m, reinit)
 	case m.Data.IsDamaged():
 		return nil
 	case failsToStart(m):
-		return api.NextSteps{repairPostgres(m)}
+		reinit.Text = "if that cannot be repaired: " + reinit.Command
+		return append(api.NextSteps{repairPostgres(m)}, unlessLastIntactCopy(f, m, reinit)...)
 	}
 	return wait("wait until PostgreSQL runs on " + m.Name)
 }

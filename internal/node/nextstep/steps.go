@@ -3,6 +3,7 @@ package nextstep
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"pgha/api"
@@ -36,7 +37,7 @@ func mountDisk(m api.MemberStatus) api.NextStep {
 }
 
 func repairPostgres(m api.MemberStatus) api.NextStep {
-	return api.NextStep{Action: api.StepRepairHost, Node: m.Name, Text: m.DescribeStopped() + ": " + m.StartFailure}
+	return api.NextStep{Action: api.StepRepairHost, Node: m.Name, Text: m.DescribeStopped() + ": " + startFailure(m)}
 }
 
 // choice is a step that may lose commits, with the reason for which it loses the least.
@@ -58,7 +59,7 @@ func (c choice) giveUp(lost []string) api.NextStep {
 	}
 	if len(lost) > 0 && step.Loses != "" {
 		step.IfLost = lost
-		text.WriteString("only if " + describeLost(lost) + ", ")
+		text.WriteString("only if " + describeLost(lost, step.Node) + ", ")
 	}
 	if step.Loses != "" {
 		text.WriteString("give up " + step.Loses + ": ")
@@ -71,8 +72,11 @@ func (c choice) giveUp(lost []string) api.NextStep {
 	return step
 }
 
-func describeLost(nodes []string) string {
-	if len(nodes) == 1 {
+func describeLost(nodes []string, target string) string {
+	switch {
+	case slices.Contains(nodes, target):
+		return "the data of " + api.AndList(nodes) + " is lost for good"
+	case len(nodes) == 1:
 		return nodes[0] + " is lost for good or stays stopped"
 	}
 	return api.AndList(nodes) + " are lost for good or stay stopped"

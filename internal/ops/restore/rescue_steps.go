@@ -24,8 +24,15 @@ func observeOutage(ctx context.Context, n *node.Node) Outage {
 	members := slices.DeleteFunc(slices.Clone(w.Members), func(m cluster.Member) bool { return m.Role != cluster.RoleData })
 	reports := n.Peers.FetchReports(ctx, members)
 	reports[n.Config.Name] = n.Report(ctx)
-	o := Outage{Self: n.Config.Name}
-	for _, m := range members {
+	return describeOutage(n.Config.Name, w, reports)
+}
+
+func describeOutage(self string, w node.World, reports map[string]api.Report) Outage {
+	o := Outage{Self: self}
+	for _, m := range w.Members {
+		if m.Role != cluster.RoleData {
+			continue
+		}
 		r, answers := reports[m.Name]
 		o.Nodes = append(o.Nodes, DataNode{
 			Name: m.Name, InService: answers && r.OutOfService == "", Passive: w.IsPassive(m.Name) || m.Maintenance != nil,
