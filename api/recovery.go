@@ -91,7 +91,7 @@ func (p RecoverPlan) Plan() Plan {
 		out.Steps = append(out.Steps,
 			fmt.Sprintf("Lost: %s. These nodes are permanently removed from the member list; to return, "+
 				"they must be reset and join again.", strings.Join(p.Lost, ", ")))
-		out.Warning = fmt.Sprintf("None of these nodes answers %s, but they may still be running: "+
+		out.Warning = fmt.Sprintf("%s reaches none of these nodes in service, but they may still be running: "+
 			"make sure that each is destroyed or powered off. Two of them that reach each other and clients, but not %s, "+
 			"would run a second primary (split-brain) until they reach %s and stop.", p.Node, p.Node, p.Node)
 	}

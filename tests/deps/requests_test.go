@@ -37,6 +37,14 @@ type guard struct {
 
 // guards has an entry for each addition that the released version rejects. The test prints the key.
 var guards = map[string]guard{
+	"local route POST /v1/recovery .detach":     {"main.runRecovery", "detachFlag"},
+	"local route POST /v1/recovery .repository": {"main.repositoryChoice", "take-over"},
+	"operation recover-quorum .detach":          {"main.runRecovery", "detachFlag"},
+	"operation recover-quorum .repository":      {"main.repositoryChoice", "take-over"},
+	"operation snapshot-restore .detach":        {"main.runRecovery", "detachFlag"},
+	"operation snapshot-restore .repository":    {"main.repositoryChoice", "take-over"},
+	"operation site-move .repository":           {"main.repositoryChoice", "take-over"},
+
 	"task list-claims":    {"backup.presumeClaims", "CodeBadRequest"},
 	"task give-up-claim":  {"backup.withoutRead", "presumed"},
 	"task read-operation": {"ops.readOn", "CodeBadRequest"},

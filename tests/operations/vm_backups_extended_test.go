@@ -237,10 +237,14 @@ func TestRevertedVMs(t *testing.T) {
 	r.archiveMark(t, "n1", "last")
 	r.revertVM(t, "n1", disk)
 	r.AwaitCondition(t, "n1", api.CodeArchiveConflict)
-	r.useNewRepository(t)
-	r.checkBackups(t, "first declined", "moved")
 	r.MustRun(t, "n1", "restore", "--yes", "--to", before)
 	r.checkBackups(t, "first declined archived", "restored")
+	disk = r.snapshotVM(t, "n1")
+	r.archiveMark(t, "n1", "abandoned")
+	r.revertVM(t, "n1", disk)
+	r.AwaitCondition(t, "n1", api.CodeArchiveConflict)
+	r.useNewRepository(t)
+	r.checkBackups(t, "first declined archived restored", "moved")
 
 	r.mustPowerOff(t, "n1")
 	for _, dir := range []string{"/etcd", strings.TrimPrefix(clustertest.DataDir, "/var/lib/pgha")} {
@@ -252,7 +256,7 @@ func TestRevertedVMs(t *testing.T) {
 	r.MustFail(t, "n1", []string{"snapshot", "restore", "--yes", snapshot}, "no database", "--allow-data-loss")
 	r.MustRun(t, "n1", "snapshot", "restore", "--yes", "--allow-data-loss", "--take-over", snapshot)
 	r.MustRun(t, "n1", "restore", "--yes", "--to", "latest")
-	r.CheckData(t, safety.LostCommits, "n1", marksSQL, "first declined archived restored")
+	r.CheckData(t, safety.LostCommits, "n1", marksSQL, "first declined archived restored moved")
 }
 
 // TestDivergedSurvivor recovers a former primary whose WAL does not lead to the archive's newest commits.
@@ -274,4 +278,8 @@ func TestDivergedSurvivor(t *testing.T) {
 	r.MustFail(t, "n1", recoverQuorum(), "cannot replay", "--allow-data-loss")
 	r.recoverWithPlan(t, "n1", "cannot replay", "--allow-data-loss", "--take-over")
 	r.checkBackups(t, "first second", "diverged")
+	r.mustPowerOn(t, "n2")
+	r.AwaitCondition(t, "n2", api.CodeGenerationReplaced)
+	r.MustRun(t, "n2", "reset", "--force", "--yes")
+	r.MustJoin(t, "n2", r.createToken(t, "n1"))
 }

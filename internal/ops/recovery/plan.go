@@ -189,7 +189,7 @@ func (r *Recovery) planData(ctx context.Context, o *recoverObservation, b *sourc
 	switch {
 	case o.witness || len(o.reachable) > 0: // refused anyway
 	case b.detached:
-		b.repository, b.data = r.viewWithoutRepository(ctx), dataStep{fork: true}
+		b.repository, b.data = repositoryView{end: r.findWALEnd(ctx)}, dataStep{fork: true}
 	case b.lacksData:
 		b.repository = r.readRepository(ctx)
 		b.repository.newer = pgbackrest.Continuation{} // a restore will bring them

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -38,25 +37,28 @@ type Backups interface {
 
 // readRepository compares the backup repository with this node. It changes nothing.
 func (r *Recovery) readRepository(ctx context.Context) repositoryView {
-	v := r.viewWithoutRepository(ctx)
-	v.external = r.host.Backups.HasExternalRepository()
+	v := repositoryView{external: r.host.Backups.HasExternalRepository(), isRunning: r.host.WALPosition() != 0}
 	v.isWriter = r.host.Gate().Self && r.World().ViewFresh && r.host.SelfFence.CanServe() && !r.hasAddressChanged()
 	if fence := r.host.SelfFence.Fenced(); fence != nil && fence.Kind == selffence.KindReplaced {
 		if g := r.host.SelfFence.Newest(); g.Replaces(r.host.SelfFence.Generation()) {
 			v.later = g
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	readCtx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	if err := r.readArchive(ctx, &v); err != nil {
-		v.problem, v.newer = err.Error(), pgbackrest.Continuation{}
+	err := r.readArchive(readCtx, &v)
+	v.end = r.findWALEnd(ctx) // after the listing, because a primary that is shutting down still archives
+	if err != nil {
+		v.problem = err.Error()
+		return v
 	}
+	r.compareWAL(ctx, &v)
 	return v
 }
 
-func (r *Recovery) viewWithoutRepository(ctx context.Context) repositoryView {
+func (r *Recovery) findWALEnd(ctx context.Context) pgdata.WALEnd {
 	end, _ := pgdata.FindWALEnd(ctx, r.Config.Postgres.DataDir) // databaseProblem names the cause
-	return repositoryView{end: end, isRunning: r.host.WALPosition() != 0}
+	return end
 }
 
 func (r *Recovery) readArchive(ctx context.Context, v *repositoryView) error {
@@ -78,32 +80,26 @@ func (r *Recovery) readArchive(ctx context.Context, v *repositoryView) error {
 		return err
 	}
 	v.listedAt = time.Now()
-	if v.external {
-		stored, err := r.host.Backups.StoredGenerations(ctx, v.store)
-		if err != nil {
-			return err
-		}
-		for _, g := range stored {
-			if g.Replaces(r.host.SelfFence.Newest()) && g.Number >= v.later.Number {
-				v.later = g
-			}
+	if !v.external {
+		return nil
+	}
+	stored, err := r.host.Backups.StoredGenerations(ctx, v.store)
+	for _, g := range stored {
+		if g.Replaces(r.host.SelfFence.Newest()) && g.Number >= v.later.Number {
+			v.later = g
 		}
 	}
-	return r.compareWAL(ctx, v)
+	return err
 }
 
 // compareWAL sets v.newer.
-func (r *Recovery) compareWAL(ctx context.Context, v *repositoryView) error {
+func (r *Recovery) compareWAL(ctx context.Context, v *repositoryView) {
 	if v.isWriter || v.end.LSN == 0 || !strings.HasPrefix(v.archive, fmt.Sprint(r.Config.PGMajor(), "-")) {
-		return nil
+		return
 	}
-	timeline, highest := uint32(v.end.Timeline), uint32(math.MaxUint32)
-	if v.later.Number != 0 { // its commits must not be replayed
-		highest = timeline
-	}
-	v.newer = v.listed.ContinuationOf(timeline, v.end.LSN, highest, v.end.SegmentSize)
+	v.newer = v.listed.ContinuationOf(uint32(v.end.Timeline), v.end.LSN, v.highestOwnTimeline(), v.end.SegmentSize)
 	if v.newer.Files == 0 {
-		return nil
+		return
 	}
 	// Equal names do not prove equal WAL: PostgreSQL may have run on the reverted disk.
 	path := v.listed.PathTo(v.newer.Timeline)
@@ -114,13 +110,12 @@ func (r *Recovery) compareWAL(ctx context.Context, v *repositoryView) error {
 		}
 		return v.store.OpenArchived(ctx, v.repo, segment, r.Paths.BackupRun())
 	})
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+	if err != nil {
+		r.Log.Warn("cannot compare this node's WAL with the archive", "err", err)
 	}
 	if !continues {
 		v.newer.Files, v.newer.Broken = 0, true
 	}
-	return nil
 }
 
 // claimRepository refuses while another node writes to the repository. It returns [selffence.Generation.TookOver].

@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"time"
 
 	"pgha/api"
@@ -35,6 +36,21 @@ func (v repositoryView) isAhead() bool      { return v.newer.Timeline != 0 }
 
 func (v repositoryView) needsWatch(choice api.RepositoryChoice) bool {
 	return v.external && v.isRestorable() && !v.isWriter && !choice.TakeOver
+}
+
+// highestOwnTimeline keeps a replay off the timelines of an overruled generation.
+func (v repositoryView) highestOwnTimeline() uint32 {
+	if v.later.Number == 0 {
+		return math.MaxUint32
+	}
+	own := uint32(v.end.Timeline)
+	highest := own
+	for s, at := range v.listed.Segments {
+		if at.Before(v.later.At) && s.Timeline < own+timelinesPerSide/2 { // a recovery skips more timelines than failovers take
+			highest = max(highest, s.Timeline)
+		}
+	}
+	return highest
 }
 
 // decideRepository returns the reason why the repository forbids a new generation, or "".
@@ -115,7 +131,7 @@ func (v repositoryView) laterText() string {
 }
 
 func (v repositoryView) brokenText() string {
-	return fmt.Sprintf("this node cannot replay the archived commits until %s, because its data has diverged or WAL is missing",
+	return fmt.Sprintf("this node cannot replay the archived commits until %s, because its data has diverged or WAL is missing or unreadable",
 		formatTime(v.newer.Until))
 }
 

@@ -46,3 +46,16 @@ func TestRepositoryDecisions(t *testing.T) {
 		}
 	}
 }
+
+func TestOverruledTimelinesAreNotReplayed(t *testing.T) {
+	v := repositoryView{later: selffence.Generation{Number: 2, At: time.Unix(10, 0)}}
+	v.end.Timeline = 1
+	v.listed.Segments = map[pgbackrest.Segment]time.Time{
+		{Timeline: 2}:   time.Unix(9, 0),  // a failover
+		{Timeline: 3}:   time.Unix(11, 0), // a disaster recovery
+		{Timeline: 101}: time.Unix(9, 0),  // a copy whose clock is ahead
+	}
+	if got := v.highestOwnTimeline(); got != 2 {
+		t.Errorf("got timeline %d", got)
+	}
+}

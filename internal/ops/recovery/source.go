@@ -22,7 +22,13 @@ const (
 func (r *Recovery) sourceJob() schedule.Job {
 	applies := func() bool { return !r.World().ViewFresh || !r.host.SelfFence.CanServe() }
 	return schedule.Job{
-		Name: "examine the node for a recovery", While: applies, Every: sourceInterval,
+		Name: "examine the node for a recovery", While: applies, Every: time.Hour,
+		Sooner: func() time.Duration {
+			if generations := r.Generations(); r.host.SelfFence.Removal() != nil || generations.Newest.ID != generations.Joined.ID {
+				return 0 // a former member may stay up for months
+			}
+			return sourceInterval
+		},
 		On: func() any { return [2]bool{r.host.SelfFence.CanServe(), r.host.Etcd() == nil} },
 		Run: func(ctx context.Context) error {
 			if !poll.Sleep(ctx, sourceDelay) || !applies() {

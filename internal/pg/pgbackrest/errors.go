@@ -41,8 +41,8 @@ const (
 const (
 	MsgConflictingWAL = "the archive has conflicting WAL (error 045), because these hosts were reverted to snapshots " +
 		"or another server writes to this archive"
-	ConflictRemedy = "on a test copy, run pgha backup off; otherwise run pgha backup on with a new path. " +
-		"For the commits after a snapshot, see pgha help vm-backups"
+	ConflictRemedy = "get the archived commits back with pgha restore --to TIME, or keep the present data with pgha backup on " +
+		"and a new path; on a test copy, run pgha backup off (pgha help vm-backups)"
 )
 
 // Exit statuses of pgBackRest that callers check.
