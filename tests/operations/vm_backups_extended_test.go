@@ -232,19 +232,11 @@ func TestRevertedVMs(t *testing.T) {
 
 	// A single node starts without a command, like hosts that were reverted to the same instant.
 	disk := r.snapshotVM(t, "n1")
-	r.Query(t, "n1", "INSERT INTO marks (name) VALUES ('archived')")
-	before := r.RestoreTarget(t, "n1")
-	r.archiveMark(t, "n1", "last")
-	r.revertVM(t, "n1", disk)
-	r.AwaitCondition(t, "n1", api.CodeArchiveConflict)
-	r.MustRun(t, "n1", "restore", "--yes", "--to", before)
-	r.checkBackups(t, "first declined archived", "restored")
-	disk = r.snapshotVM(t, "n1")
 	r.archiveMark(t, "n1", "abandoned")
 	r.revertVM(t, "n1", disk)
 	r.AwaitCondition(t, "n1", api.CodeArchiveConflict)
 	r.useNewRepository(t)
-	r.checkBackups(t, "first declined archived restored", "moved")
+	r.checkBackups(t, "first declined", "moved")
 
 	r.mustPowerOff(t, "n1")
 	for _, dir := range []string{"/etcd", strings.TrimPrefix(clustertest.DataDir, "/var/lib/pgha")} {
@@ -256,7 +248,7 @@ func TestRevertedVMs(t *testing.T) {
 	r.MustFail(t, "n1", []string{"snapshot", "restore", "--yes", snapshot}, "no database", "--allow-data-loss")
 	r.MustRun(t, "n1", "snapshot", "restore", "--yes", "--allow-data-loss", "--take-over", snapshot)
 	r.MustRun(t, "n1", "restore", "--yes", "--to", "latest")
-	r.CheckData(t, safety.LostCommits, "n1", marksSQL, "first declined archived restored moved")
+	r.CheckData(t, safety.LostCommits, "n1", marksSQL, "first declined moved")
 }
 
 // TestDivergedSurvivor recovers a former primary whose WAL does not lead to the archive's newest commits.
@@ -282,4 +274,33 @@ func TestDivergedSurvivor(t *testing.T) {
 	r.AwaitCondition(t, "n2", api.CodeGenerationReplaced)
 	r.MustRun(t, "n2", "reset", "--force", "--yes")
 	r.MustJoin(t, "n2", r.createToken(t, "n1"))
+}
+
+// TestRevertedTogether gets the archived commits back after a quorum of reverted hosts has started without a command.
+func TestRevertedTogether(t *testing.T) {
+	r := newVMRig(t)
+	clustertest.Must(t, r.Host("witness").Freeze())
+	r.Query(t, "n1", "INSERT INTO marks (name) VALUES ('second')")
+	clustertest.Must(t, r.Host("n1").Freeze())
+	disks := map[string]string{"n1": r.snapshotDisk(t, "n1"), "witness": r.snapshotDisk(t, "witness")}
+	clustertest.Must(t, r.PowerOff("n2")) // it must not take over
+	for host := range disks {
+		clustertest.Must(t, r.Host(host).Thaw())
+	}
+	r.until(t, "a commit", func() error {
+		_, err := r.Pgha(timeoutCtx(t, waitTimeout), "n1", "psql", "-c", "UPDATE marks SET name = name")
+		return err
+	})
+	r.archiveMark(t, "n1", "third")
+	r.archiveMark(t, "n1", "fourth")
+	clustertest.Must(t, r.PowerOff("n1", "witness"))
+	for host, disk := range disks {
+		r.revertVM(t, host, disk)
+	}
+	r.AwaitCondition(t, "n1", api.CodeArchiveConflict)
+	r.mustPowerOff(t, "witness")
+	r.revertVM(t, "n1", disks["n1"])
+	r.AwaitNoQuorum(t, "n1")
+	r.recoverWithPlan(t, "n1", "newer commits are replayed", "--allow-data-loss", "--take-over")
+	r.checkBackups(t, "first second third fourth", "replayed")
 }

@@ -41,8 +41,8 @@ const (
 const (
 	MsgConflictingWAL = "the archive has conflicting WAL (error 045), because these hosts were reverted to snapshots " +
 		"or another server writes to this archive"
-	ConflictRemedy = "get the archived commits back with pgha restore --to TIME, or keep the present data with pgha backup on " +
-		"and a new path; on a test copy, run pgha backup off (pgha help vm-backups)"
+	ConflictRemedy = "to get the archived commits back, see pgha help vm-backups; to keep the present data, run pgha backup on " +
+		"with a new path; on a test copy, run pgha backup off"
 )
 
 // Exit statuses of pgBackRest that callers check.
