@@ -17,7 +17,7 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// Local backups start by default, so nobody may have saved a key. Each node therefore keeps the recovery bundle and its key in its
+// Local backups start by default, and few operators save their key. Each node therefore keeps the recovery bundle and its key in its
 // own repository. Only root can read them: PostgreSQL's user owns the rest, and must not obtain the CA's key.
 const (
 	localKeyFile    = "recovery-key"

@@ -53,6 +53,7 @@ func (m *Manager) makeDataDir() error {
 	if err := w.makeParents(); err != nil {
 		return err
 	}
+	_ = fsx.Remove(filepath.Join(dir, "lost+found")) // empty, if it exists; pg_basebackup would refuse the directory
 	return fsx.MakeDir(dir, 0o700, w.UID, w.GID)
 }
 

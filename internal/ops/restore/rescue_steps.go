@@ -111,10 +111,7 @@ func (p preflight) describeRescue() string {
 
 // willFollow reports whether it is worth waiting for a replica after the operation.
 func (op operation) willFollow(ctx context.Context, n *node.Node, m cluster.Member) bool {
-	if op.Rescue == nil {
-		return true
-	}
-	if !op.needs(m.Name) || slices.Contains(op.Rescue.MayBeNewer, m.Name) {
+	if !op.needs(m.Name) || op.Rescue != nil && slices.Contains(op.Rescue.MayBeNewer, m.Name) {
 		return false
 	}
 	r, err := n.FetchReport(ctx, m)
