@@ -550,16 +550,8 @@ func (m *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 				run.IfAborted("%s", op.recoveryAdvice(nextstep.RemoveCommand(n.Status(ctx).Members, op.Node)))
 				return out, wrapNodeError(op.Node, err)
 			}
-			fork := timelineFork{At: op.Stopped, From: op.StoppedTimeline, To: result.Timeline, Description: op.String(),
-				Node: op.Node, Aside: op.Aside}
-			former := "the former data is in " + op.Aside
+			fork, former := op.forkTo(result.Timeline)
 			op.Newest = result.Newest
-			switch {
-			case op.WasEmpty:
-				fork.Aside, former = "", "there was no former data"
-			case op.Discard:
-				fork.Aside, former = "", "the former data was overwritten"
-			}
 			run.Report("%s: the restored data is in place; %s", op.Node, former)
 			result.report(func(format string, args ...any) { run.Report("%s: %s", op.Node, fmt.Sprintf(format, args...)) })
 			state.Forks = append(state.Forks, fork)
@@ -588,6 +580,19 @@ func (m *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			return out, err
 		}
 	}
+}
+
+// forkTo returns the record of the switch to a timeline, and says where the former data is.
+func (op operation) forkTo(timeline uint32) (fork timelineFork, former string) {
+	fork = timelineFork{At: op.Stopped, From: op.StoppedTimeline, To: timeline, Description: op.String(), Node: op.Node}
+	switch {
+	case op.WasEmpty:
+		return fork, "there was no former data"
+	case op.Discard:
+		return fork, "the former data was overwritten"
+	}
+	fork.Aside = op.Aside
+	return fork, "the former data is in " + op.Aside
 }
 
 // saveFinished stores the state without an operation, and waits until status shows that.
