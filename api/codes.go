@@ -151,6 +151,9 @@ const (
 	CodeHBA                  Code = "hba"
 	CodeAlterSystem          Code = "alter_system"
 	CodeBootstrap            Code = "bootstrap"
+	CodeStartBlocked         Code = "start_blocked"
+	CodeTimelineHistory      Code = "timeline_history"
+	CodePostgresDatabase     Code = "postgres_database"
 	CodeDataDirectory        Code = "data_directory"
 	CodeReplica              Code = "replica"
 	CodeDatabaseRoles        Code = "database_roles"
@@ -288,6 +291,7 @@ var nodeCodes = []CodeInfo{
 	warning(CodeFirewallUnconfirmed, "a firewall change waits for confirmation").alerts("PghaFirewallUnconfirmed"),
 	critical(CodeProcessFailing, "a supervised program (subject) keeps exiting").alerts("PghaChildRestarts", "PghaProxyDown"),
 	warning(CodeProcessStart, "a supervised program (subject) cannot be started or adopted").alerts("PghaProxyDown"),
+	critical(CodeStartBlocked, "pgha or PostgreSQL (subject) runs, but [would not start again](troubleshooting.md#the-next-start)").check("next-start"),
 	critical(CodePortTaken, "another program holds a port of the node").check("ports"),
 	note(CodeDatabaseInvalid, "an interrupted `DROP DATABASE` has left a database that can only be dropped").check("invalid-databases"),
 	warning(CodeDependencyMissing, "the host lacks a locale, library or similar (subject); critical if a database would fail there").
@@ -370,6 +374,8 @@ var componentCodes = []CodeInfo{
 	warning(CodeAlterSystem, "cleaning `postgresql.auto.conf`").label("ALTER SYSTEM"),
 	warning(CodeBootstrap, "cleaning up an interrupted bootstrap"),
 	warning(CodeDataDirectory, "reading all files of the data directory"),
+	warning(CodeTimelineHistory, "restoring a deleted timeline history file, which every copy needs").check("next-start"),
+	warning(CodePostgresDatabase, "creating the dropped database `postgres` again"),
 	warning(CodeReplica, "rewinding or copying a replica"),
 	warning(CodeDatabaseRoles, "maintaining pgha's own roles"),
 	warning(CodeReplicationSlots, "maintaining replication slots"),

@@ -11,6 +11,7 @@ import (
 
 	"pgha/internal/base/host"
 	"pgha/internal/model/config"
+	"pgha/internal/node/install"
 	"pgha/internal/ui/doctor"
 )
 
@@ -48,10 +49,14 @@ func runDoctor(c *cli.Context) error {
 		return verifyData(c)
 	}
 	diagnose := func() (doctor.Report, error) {
-		return doctor.RunLocal(c.Context, config.DefaultPaths(), c.StringSlice("node")...)
+		return doctor.RunLocal(c.Context, config.DefaultPaths(), install.CheckStart, c.StringSlice("node")...)
+	}
+	fixedAccess, err := fixAccess(c)
+	if err != nil {
+		return err
 	}
 	r, err := diagnose()
-	if err == nil && c.Bool("fix") {
+	if err == nil && c.Bool("fix") && (!fixedAccess || len(doctor.Repairs(r)) > 0) {
 		var repaired bool
 		if repaired, err = applyRepairs(c, r); repaired && err == nil {
 			r, err = diagnose()
@@ -69,6 +74,18 @@ func runDoctor(c *cli.Context) error {
 		return exitError{code: code}
 	}
 	return err
+}
+
+// fixAccess applies the start's rules for modes and owners, with --fix and after confirmation. It needs no daemon, and precedes the
+// other repairs, which may start one.
+func fixAccess(c *cli.Context) (fixed bool, err error) {
+	if !c.Bool("fix") {
+		return false, nil
+	}
+	return install.FixAccess(config.DefaultPaths(), func(found []string) error {
+		fmt.Fprintf(os.Stderr, "these modes and owners would be corrected:\n  %s\n", strings.Join(found, "\n  "))
+		return confirm(c.Bool("yes"), "Do you trust the contents of these files?")
+	})
 }
 
 // applyRepairs runs the safe repair commands after confirmation and reports whether any ran.

@@ -14,6 +14,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/config"
+	"pgha/internal/node/install"
 	"pgha/internal/ui/bundle"
 	"pgha/internal/ui/doctor"
 )
@@ -102,7 +103,7 @@ func reportFiles(paths config.Paths) []bundle.File {
 		}},
 		{Name: "doctor.txt", Description: "pgha doctor: what is wrong with the nodes, and what fixes it",
 			Get: func(ctx context.Context) ([]byte, error) {
-				r, err := doctor.RunLocal(ctx, paths)
+				r, err := doctor.RunLocal(ctx, paths, install.CheckStart)
 				if err != nil {
 					return nil, err
 				}

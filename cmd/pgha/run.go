@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -17,6 +18,7 @@ import (
 	"pgha/internal/daemon"
 	"pgha/internal/host/logs"
 	"pgha/internal/model/config"
+	"pgha/internal/node/install"
 	"pgha/internal/ops/upgrade"
 	"pgha/internal/ui/bundle"
 	"pgha/internal/ui/doctor"
@@ -31,7 +33,7 @@ func runCommand() *cli.Command {
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "check", Usage: "only check that this binary can run the node"}},
 		Action: asRoot(func(c *cli.Context) error {
 			if c.Bool("check") {
-				return upgrade.Check(config.DefaultPaths())
+				return install.CheckStart(config.DefaultPaths())
 			}
 			setProcessName()
 			return runNode(c.Context, config.DefaultPaths(), os.Stderr)
@@ -52,6 +54,9 @@ func runNode(ctx context.Context, paths config.Paths, w io.Writer) error {
 	}
 	cfg, err := config.Load(paths.Config())
 	if err != nil {
+		if all := install.CheckStart(paths); all != nil && !errors.Is(all, config.ErrNoNode) {
+			return all
+		}
 		return err
 	}
 	var level slog.Level

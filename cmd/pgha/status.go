@@ -17,6 +17,7 @@ import (
 	"pgha/internal/base/pgdata"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
+	"pgha/internal/node/install"
 	"pgha/systemd"
 )
 
@@ -130,9 +131,10 @@ func diagnoseDaemonDown(ctx context.Context, paths config.Paths, cause error) (r
 	if err == nil && c.Role == cluster.RoleData {
 		reason += "; " + describePostgresState(c.Postgres.DataDir)
 	}
-	if err != nil {
+	if err := install.CheckStart(paths); err != nil {
 		reason += "; it cannot start: " + err.Error()
-	} else if line := paths.LogFiles().LastError(state.CreatedAt); line != "" {
+	}
+	if line := paths.LogFiles().LastError(state.CreatedAt); !strings.Contains(reason, strings.TrimPrefix(line, "cannot start: ")) {
 		reason += "; its last error: " + line
 	}
 	todo = append(todo, unitHints(ctx)...)

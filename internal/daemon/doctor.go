@@ -129,6 +129,7 @@ func (d *Daemon) Examinations(ctx context.Context, names ...string) (api.Examina
 			targets = append(targets, all[i])
 		}
 	}
+	d.RefreshObstacles(ctx, node.MemberNames(targets)...)
 	out := api.Examinations{Members: all, Nodes: map[string]api.Examination{}}
 	var wg sync.WaitGroup
 	wg.Go(func() { out.Status = d.Status(ctx).WithFindings() })

@@ -10,6 +10,7 @@ import (
 	"pgha/internal/base/schedule"
 	"pgha/internal/daemon/diskspace"
 	"pgha/internal/daemon/hostevents"
+	"pgha/internal/daemon/nextstart"
 	"pgha/internal/daemon/telemetry"
 	"pgha/internal/daemon/workload"
 	"pgha/internal/model/cluster"
@@ -61,6 +62,10 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		d.keeper.Feature(n, d.floating.Sync),
 		d.floating.Feature(d.runner),
 		d.databases.Feature(n, d.programs, postgresUser),
+		nextstart.Feature(n, nextstart.Host{
+			Programs: d.programs, Holds: &d.holds, Watcher: d.watcher, Owners: d.owners, Postgres: postgresUser,
+			ReadArchived: d.backups.ReadArchived,
+		}),
 		workload.Feature(n, d.watcher),
 		switchover.Feature(n, d.runner, isPrimary),
 		restart.Feature(n, d.programs, d.restartPostgres),

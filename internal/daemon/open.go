@@ -12,8 +12,20 @@ import (
 )
 
 // Open reads and validates the node's files. It starts nothing, and only creates missing directories and fixes modes and owners
-// ([install.CheckAccess]).
+// ([install.PrepareStart]).
 func Open(opts Options) (*Daemon, error) {
+	state, err := config.LoadState(opts.Paths)
+	if err != nil {
+		return nil, err
+	}
+	owners, err := install.LookupOwners(state.Role)
+	if err != nil {
+		return nil, err
+	}
+	repaired, err := install.PrepareStart(opts.Paths, owners)
+	if err != nil {
+		return nil, err
+	}
 	state, cfg, err := config.LoadNode(opts.Paths)
 	if err != nil {
 		return nil, err
@@ -22,20 +34,9 @@ func Open(opts Options) (*Daemon, error) {
 	if err := d.selfFence.Load(); err != nil {
 		return nil, err
 	}
-	d.owners, err = install.LookupOwners(cfg.Role)
-	if err != nil {
-		return nil, err
-	}
+	d.owners = owners
 	d.PKI = install.PKIDir(d.Paths, d.owners)
-	d.permissionRepairs, err = install.CheckAccess(d.Paths, cfg.Role, d.PKI, d.owners)
-	if err != nil {
-		return nil, err
-	}
-	for _, r := range cfg.Role.Roles() {
-		if err := d.PKI.Verify(state.ClusterID, state.Node, r); err != nil {
-			return nil, install.CertificateError(err)
-		}
-	}
+	d.permissionRepairs = repaired
 	if err := config.MakeDirs(d.Paths); err != nil {
 		return nil, err
 	}
@@ -65,10 +66,6 @@ func Open(opts Options) (*Daemon, error) {
 
 // openDataNode prepares the components that only data nodes have.
 func (d *Daemon) openDataNode() error {
-	if d.Config.Postgres.DataDir == "" {
-		return fmt.Errorf("%s: postgres.data_dir is missing: set it to this node's data directory (%s, unless it was adopted)",
-			d.Paths.Config(), install.DefaultDataDir(d.Paths, d.Config.PGMajor()))
-	}
 	key, err := cluster.LoadSealingKey(d.Paths.SealingKey())
 	if err != nil {
 		return fmt.Errorf("load sealing key: %w", err)

@@ -9,6 +9,7 @@ import (
 	"pgha/api"
 	"pgha/internal/daemon/databases"
 	"pgha/internal/daemon/floating"
+	"pgha/internal/daemon/nextstart"
 	"pgha/internal/ops/upgrade"
 	"pgha/systemd"
 )
@@ -36,6 +37,7 @@ func (d *Daemon) upgradeHost() upgrade.Host {
 		HostProblems: func() []string {
 			keys := append([]string{"other firewall", "source address"}, floating.HostProblems...)
 			keys = append(keys, databases.SlotProblems...)
+			keys = append(keys, nextstart.HostProblems...)
 			if d.databases != nil {
 				keys = append(keys, d.databases.DependencyProblemKeys()...)
 			}

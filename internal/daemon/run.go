@@ -10,6 +10,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/daemon/gatekeeper"
+	"pgha/internal/daemon/nextstart"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/ops/integrity"
@@ -56,7 +57,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 	}
 
 	d.Event(api.EventRestart, d.Config.Name, api.ActorPgha, "pgha %s has started", api.Version)
-	d.reportPermissionRepairs()
+	nextstart.ReportRepairs(d.Node, d.permissionRepairs)
 	// Adopt the previous daemon's children before any step that can block: Patroni must not be without etcd for long.
 	d.programs.Adopt(ctx)
 	// The unit is ready once the daemon can report its status. A missing quorum must not make systemd restart it.
@@ -123,13 +124,6 @@ func waitForComponents(ctx, runCtx context.Context, group *errgroup.Group) error
 		return err
 	case <-time.After(componentStopTimeout):
 		return fmt.Errorf("%w (and other components did not stop)", context.Cause(runCtx))
-	}
-}
-
-func (d *Daemon) reportPermissionRepairs() {
-	for _, text := range d.permissionRepairs {
-		d.Log.Warn("corrected file mode and owner", "found", text)
-		d.Event(api.EventSecrets, d.Config.Name, api.ActorPgha, "%s: corrected", text)
 	}
 }
 

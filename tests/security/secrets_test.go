@@ -153,7 +153,7 @@ func checkFileModeEnforcement(t *testing.T, c *clustertest.Cluster) {
 	}
 	chmod(key, 0o644)
 	c.MustFail(t, "n2", []string{"run"}, "/var/lib/pgha/pki/patroni.pem can be read by others (mode 0644)",
-		"chmod 0600 /var/lib/pgha/pki/patroni.pem", "pgha cert renew")
+		"pgha doctor --fix", "pgha cert renew")
 	// Without its daemon, a node can still show all nodes' logs and write a report on itself.
 	if out := c.MustRun(t, "n2", "logs", "--all-nodes", "--since", "1h"); !strings.Contains(out, "\nn1 ") ||
 		!strings.Contains(out, "\nn2 ") || !strings.Contains(out, "\nwitness ") {
@@ -166,18 +166,9 @@ func checkFileModeEnforcement(t *testing.T, c *clustertest.Cluster) {
 	if err := os.Chown(key, 0, 0); err != nil {
 		t.Fatal(err)
 	}
-	c.MustFail(t, "n2", []string{"run"}, "/var/lib/pgha/pki/patroni.pem belongs to user 0")
+	c.MustFail(t, "n2", []string{"run"}, "/var/lib/pgha/pki/patroni.pem can be changed by the owner, user 0")
 	// The remedy in the error message suffices.
-	pg := n2.Path("/var/lib/pgha/pki/postgres.pem")
-	st, err := os.Stat(pg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	sys := st.Sys().(*syscall.Stat_t)
-	if err := os.Chown(key, int(sys.Uid), int(sys.Gid)); err != nil {
-		t.Fatal(err)
-	}
-	chmod(key, 0o600)
+	c.ExitCode(t, "n2", "doctor", "--fix", "--yes") // it still finds the stopped daemon
 	repaired := []string{"/var/lib/pgha/state.json", "/var/lib/pgha/secrets.sealed", "/var/lib/pgha/patroni/patroni.yml"}
 	for _, path := range repaired {
 		chmod(n2.Path(path), 0o644)
@@ -192,7 +183,7 @@ func checkFileModeEnforcement(t *testing.T, c *clustertest.Cluster) {
 			t.Errorf("%s was left with mode %v, %v", path, st.Mode(), err)
 		}
 	}
-	err = testbed.Until(clustertest.Within(t, clustertest.Timeout), "the events to tell of it", func() error {
+	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "the events to tell of it", func() error {
 		events := c.MustRun(t, "n2", "events")
 		for _, text := range append(repaired, "/var/lib/pgha/snapshots had mode 0755", "pgha rotate passwords") {
 			if !strings.Contains(events, text) {

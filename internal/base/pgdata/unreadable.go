@@ -1,6 +1,7 @@
 package pgdata
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -45,6 +46,19 @@ func (r Reader) Unreadable(dir string, deep bool) []string {
 		}
 	}
 	return found
+}
+
+// UnreadableError describes the result of [Reader.Unreadable], with the remedy. It is nil without paths.
+func UnreadableError(paths []string) error {
+	if len(paths) == 0 {
+		return nil
+	}
+	names := fmt.Sprintf("%q", paths[0])
+	if len(paths) > 1 {
+		names += fmt.Sprintf(" and %d more", len(paths)-1)
+	}
+	return fmt.Errorf("the user postgres cannot read %s, so no node can be rewound or copied from this one: "+
+		"move such files out of the data directory, or fix their owner and mode", names)
 }
 
 // walk ignores errors: files come and go while PostgreSQL runs.

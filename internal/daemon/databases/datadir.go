@@ -3,7 +3,6 @@ package databases
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"path/filepath"
 	"slices"
@@ -41,24 +40,12 @@ func (m *Manager) dataDirJob(user pgdata.Reader) schedule.Job {
 		found = slices.Compact(found)
 		// pgha's own new files belong to root for a moment, so a finding must repeat.
 		if len(found) == 0 || len(previous) > 0 {
-			m.n.ProblemContext(ctx, api.CodeDataDirectory, unreadableError(found))
+			m.n.ProblemContext(ctx, api.CodeDataDirectory, pgdata.UnreadableError(found))
 		}
 		previous = found
 		return nil
 	}
 	return schedule.Job{Name: "check the data directory", Every: 2 * time.Second, WaitFirst: true, Run: run}
-}
-
-func unreadableError(paths []string) error {
-	if len(paths) == 0 {
-		return nil
-	}
-	names := fmt.Sprintf("%q", paths[0])
-	if len(paths) > 1 {
-		names += fmt.Sprintf(" and %d more", len(paths)-1)
-	}
-	return fmt.Errorf("the user postgres cannot read %s, so no node can be rewound or copied from this one: "+
-		"move such files out of the data directory, or fix their owner and mode", names)
 }
 
 // relayLauncher publishes the messages of report in assets/launcher/pgha_transfer.py.

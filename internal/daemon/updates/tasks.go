@@ -128,6 +128,9 @@ func (m *Manager) rebootHost(ctx context.Context, req rebootRequest) (none node.
 			return none, err
 		}
 	}
+	if err := m.n.RequireReady(ctx, node.StepReboot, m.n.Config.Name); err != nil {
+		return none, err
+	}
 	now := time.Now()
 	m.rebootRequested.Store(&now)
 	// The delay lets the response reach the primary. From systemd 257 on, an inhibitor lock that was taken meanwhile makes

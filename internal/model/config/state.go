@@ -1,6 +1,7 @@
 package config
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -58,6 +59,9 @@ type State struct {
 // ErrNoNode says that this host is not a node of any cluster.
 var ErrNoNode = errors.New("this host is not a node of a cluster: run pgha init for a new cluster, or pgha join TOKEN")
 
+// DamagedFileRemedy is the advice for a file that only this node had.
+const DamagedFileRemedy = "restore it from a backup, or run pgha reset --force, which moves the data aside, and join again"
+
 // LoadState reads the state. It returns ErrNoNode if the host has none.
 func LoadState(p Paths) (State, error) {
 	var s State
@@ -65,11 +69,14 @@ func LoadState(p Paths) (State, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, ErrNoNode
 	}
+	if errors.As(err, new(*json.SyntaxError)) || errors.As(err, new(*json.UnmarshalTypeError)) {
+		return s, fmt.Errorf("read node state: %w: %s", err, DamagedFileRemedy)
+	}
 	if err != nil {
 		return s, fmt.Errorf("read node state: %w", err)
 	}
 	if s.ClusterID == "" || s.Node == "" {
-		return s, fmt.Errorf("read node state: %s lacks the cluster ID or node name: restore it from a backup, or run pgha reset", p.State())
+		return s, fmt.Errorf("read node state: %s lacks the cluster ID or node name: %s", p.State(), DamagedFileRemedy)
 	}
 	return s, nil
 }

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"net/netip"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -23,7 +24,53 @@ func checkDataNodeAccess(p config.Paths) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return CheckAccess(p, cluster.RoleData, PKIDir(p, owners), owners)
+	return PrepareStart(p, owners)
+}
+
+// One refusal names all files, and one fix suffices.
+func TestFixAccess(t *testing.T) {
+	for _, mistake := range [][]string{{"chmod", "-R", "777"}, {"chown", "-R", "postgres:"}, {"chown", "-R", "nobody:"}} {
+		p, _ := initTestNode(t)
+		if out, err := exec.CommandContext(t.Context(), mistake[0], append(mistake[1:], p.Lib, p.Etc)...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		if fixed, _ := FixAccess(p, func([]string) error { return errors.New("no") }); fixed {
+			t.Errorf("%v: fixed without confirmation", mistake)
+		}
+		_, err := checkDataNodeAccess(p)
+		for _, want := range []string{p.State(), p.Config(), p.SealingKey(), config.AdminBundlePath(p), FixCommand} {
+			if err == nil || strings.Count(err.Error(), want) != 1 {
+				t.Errorf("%v: got %v, want %s once", mistake, err, want)
+			}
+		}
+		if _, err := FixAccess(p, func([]string) error { return nil }); err != nil {
+			t.Errorf("%v: fix: %v", mistake, err)
+		}
+		if repaired, err := checkDataNodeAccess(p); err != nil || len(repaired) > 0 {
+			t.Errorf("%v: after the fix: %q, %v", mistake, repaired, err)
+		}
+	}
+}
+
+func TestCheckStartListsDamagedFiles(t *testing.T) {
+	p, _ := initTestNode(t)
+	for _, step := range []struct {
+		damage string
+		wants  []string
+	}{
+		{p.Marks(), []string{p.Marks(), "delete it"}},
+		{p.Config(), []string{p.Marks(), p.Config()}},
+		{p.State(), []string{p.State(), "pgha reset --force"}},
+	} {
+		if err := os.WriteFile(step.damage, []byte("{"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range step.wants {
+			if err := CheckStart(p); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: got %v, want %s", step.damage, err, want)
+			}
+		}
+	}
 }
 
 // Harmless deviations are repaired and reported. Others are rejected and left unchanged.
@@ -59,7 +106,7 @@ func TestCheckAccess(t *testing.T) {
 		t.Errorf("modes (-want +got):\n%s", diff)
 	}
 	for path, wantErr := range map[string]string{
-		p.PKI() + "/postgres.pem": "pgha cert renew", p.SealingKey(): "pgha rotate", p.PKI() + "/node.pem": "who may have taken a copy",
+		p.PKI() + "/postgres.pem": "pgha cert renew", p.SealingKey(): "pgha rotate", p.PKI() + "/node.pem": "may have taken a copy",
 	} {
 		if err := os.Chmod(path, 0o644); err != nil {
 			t.Fatal(err)
@@ -168,7 +215,7 @@ func TestRepairAccessSkipsNeedlessChown(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := repairAccess(path, tc.want, before.Sys().(*syscall.Stat_t)); err != nil {
+		if err := repairAccess(path, tc.want, fileAttrs{before.Mode(), tc.uid, tc.gid}); err != nil {
 			t.Fatal(err)
 		}
 		st, err := os.Stat(path)

@@ -9,9 +9,10 @@ import (
 func TestDecideAccess(t *testing.T) {
 	const pg = 105
 	file := accessRule{path: "/f", mode: 0o600}
-	secret := accessRule{path: "/k", mode: 0o600, uid: pg, gid: pg, sensitivity: holdsKey, remedy: "make a new one"}
-	conf := accessRule{path: "/c", mode: 0o640, gid: pg, sensitivity: holdsPassword}
+	secret := accessRule{path: "/k", mode: 0o600, uid: pg, gid: pg, sensitivity: holdsKey, needs: 0o400}
+	conf := accessRule{path: "/c", mode: 0o640, gid: pg, needs: 0o040, sensitivity: holdsPassword}
 	open := accessRule{path: "/o", mode: 0o644}
+	script := accessRule{mode: 0o644, alwaysRepair: true}
 	dir := accessRule{path: "/d", dir: true, mode: 0o711}
 	for name, tc := range map[string]struct {
 		want     accessRule
@@ -27,15 +28,21 @@ func TestDecideAccess(t *testing.T) {
 		"another group that may do nothing": {file, fileAttrs{0o600, 0, pg}, accessOK, ""},
 		"writable":                          {file, fileAttrs{0o602, 0, 0}, accessRefuse, "can be changed by others"},
 		"writable by another group":         {file, fileAttrs{0o620, 0, pg}, accessRefuse, "can be changed by others"},
-		"somebody else's":                   {file, fileAttrs{0o600, 1000, 0}, accessRefuse, "belongs to user 1000"},
-		"a link":                            {file, fileAttrs{fs.ModeSymlink | 0o777, 0, 0}, accessRefuse, "symbolic link"},
-		"a directory":                       {file, fileAttrs{fs.ModeDir | 0o700, 0, 0}, accessRefuse, "is a directory"},
-		"a socket":                          {file, fileAttrs{fs.ModeSocket | 0o600, 0, 0}, accessRefuse, "special file"},
+		"somebody else's":                   {file, fileAttrs{0o600, 1000, 0}, accessRefuse, "the owner, user 1000"},
+		"a link":                            {file, fileAttrs{fs.ModeSymlink | 0o777, 0, 0}, accessReplace, "symbolic link"},
+		"a directory":                       {file, fileAttrs{fs.ModeDir | 0o700, 0, 0}, accessReplace, "is a directory"},
+		"a socket":                          {file, fileAttrs{fs.ModeSocket | 0o600, 0, 0}, accessReplace, "special file"},
 		"a key":                             {secret, fileAttrs{0o600, pg, pg}, accessOK, ""},
-		"a key that others may read":        {secret, fileAttrs{0o644, pg, pg}, accessRefuse, "then make a new one"},
-		"a key that its group may read":     {secret, fileAttrs{0o640, pg, pg}, accessRefuse, "chown 105:105 /k && chmod 0600 /k"},
+		"a key that others may read":        {secret, fileAttrs{0o644, pg, pg}, accessRefuse, "can be read"},
+		"a key that its group may read":     {secret, fileAttrs{0o640, pg, pg}, accessRefuse, "can be read"},
 		"a key that others may write":       {secret, fileAttrs{0o602, pg, pg}, accessRefuse, "can be changed"},
-		"a key of root":                     {secret, fileAttrs{0o600, 0, 0}, accessRefuse, "belongs to user 0"},
+		"a key of root":                     {secret, fileAttrs{0o600, 0, 0}, accessRefuse, "the owner, user 0"},
+		"a key open to root's group":        {secret, fileAttrs{0o770, pg, 0}, accessRepair, "had mode 0770"},
+		"a key of another group":            {secret, fileAttrs{0o600, pg, 0}, accessRepair, "belonged to 105:0"},
+		"a key that no user may read":       {secret, fileAttrs{0, pg, pg}, accessRepair, "had mode 0000"},
+		"closed to its reader":              {conf, fileAttrs{0o600, 0, pg}, accessRepair, "had mode 0600"},
+		"not of its reader's group":         {conf, fileAttrs{0o640, 0, 0}, accessRepair, "belonged to 0:0"},
+		"written again, and writable":       {script, fileAttrs{0o777, pg, 0}, accessRepair, "had mode 0777"},
 		"a password":                        {conf, fileAttrs{0o640, 0, pg}, accessOK, ""},
 		"a password that others may read":   {conf, fileAttrs{0o644, 0, pg}, accessRepair, "pgha rotate passwords"},
 		"a password of another group":       {conf, fileAttrs{0o640, 0, 1000}, accessRepair, "pgha rotate passwords"},
@@ -44,14 +51,11 @@ func TestDecideAccess(t *testing.T) {
 		"a directory as wanted":             {dir, fileAttrs{fs.ModeDir | 0o711, 0, 1000}, accessOK, ""},
 		"a directory that others may list":  {dir, fileAttrs{fs.ModeDir | 0o755, 0, 0}, accessRepair, "had mode 0755"},
 		"a directory of somebody else":      {dir, fileAttrs{fs.ModeDir | 0o711, 1000, 0}, accessRepair, "belonged to 1000:0"},
-		"a link to a directory":             {dir, fileAttrs{fs.ModeSymlink | 0o777, 0, 0}, accessRefuse, "symbolic link"},
+		"a link to a directory":             {dir, fileAttrs{fs.ModeSymlink | 0o777, 0, 0}, accessReplace, "symbolic link"},
 	} {
 		action, text := decideAccess(tc.want, tc.have)
 		if action != tc.action || !strings.Contains(text, tc.wantText) || (action == accessOK) != (text == "") {
 			t.Errorf("%s: %d %q, want %d %q", name, action, text, tc.action, tc.wantText)
-		}
-		if action != accessOK && !strings.Contains(text, tc.want.path) {
-			t.Errorf("%s: %q does not name the path", name, text)
 		}
 	}
 }

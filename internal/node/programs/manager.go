@@ -94,6 +94,7 @@ type Manager struct {
 	mu         sync.Mutex
 	appliedRev int64 // revision of the applied settings
 
+	accepted      acceptedConfig // CheckConfiguration only
 	patroniDemand demandHistory
 }
 

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -58,6 +59,14 @@ type notReadyError string
 
 func (e notReadyError) Error() string { return string(e) }
 
+// rejectedError means that the configuration is at fault, and not the trial.
+type rejectedError string
+
+func (e rejectedError) Error() string { return string(e) }
+
+// trialFaultPattern matches PostgreSQL's errors about the stub data directory and about a host without resources.
+var trialFaultPattern = regexp.MustCompile(`lock file|control file|data directory|out of memory|Too many open files`)
+
 func (m *Manager) runTrial(ctx context.Context, t SettingsTrial, values map[string]string) (err error) {
 	w := m.n.World()
 	w.Settings = t.Settings
@@ -74,13 +83,7 @@ func (m *Manager) runTrial(ctx context.Context, t SettingsTrial, values map[stri
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	params := trialParameters(cfg, w.View.Config)
-	var conf strings.Builder
-	base := filepath.Join(cfg.DataDir, "postgresql.base.conf")
-	fmt.Fprintf(&conf, "include_if_exists = %s\n", patroni.ConfQuote(base))
-	for _, p := range params {
-		conf.WriteString(patroni.ConfLine(p))
-	}
-	if err := m.writeTrialFile(trialConfPath(dir), []byte(conf.String())); err != nil {
+	if err := m.writeTrialFile(trialConfPath(dir), []byte(trialConf(cfg.DataDir, params))); err != nil {
 		return err
 	}
 	if _, err := m.showTrialParameter(ctx, dir, "config_file"); err != nil {
@@ -96,6 +99,20 @@ func (m *Manager) runTrial(ctx context.Context, t SettingsTrial, values map[stri
 	}
 	return m.checkStartup(ctx, dir, cfg.PGMajor)
 }
+
+// trialConf returns the postgresql.conf that Patroni would write.
+func trialConf(dataDir string, params []patroni.Parameter) string {
+	var conf strings.Builder
+	conf.WriteString(includeLine(baseConfPath(dataDir)))
+	for _, p := range params {
+		conf.WriteString(patroni.ConfLine(p))
+	}
+	return conf.String()
+}
+
+func baseConfPath(dataDir string) string { return filepath.Join(dataDir, "postgresql.base.conf") }
+
+func includeLine(path string) string { return "include_if_exists = " + patroni.ConfQuote(path) + "\n" }
 
 // isolateInvalidParameter retries separately each named parameter that combinedErr quotes, because the error for a single value
 // is easier to read.
@@ -181,6 +198,10 @@ func (m *Manager) checkStartup(ctx context.Context, dir string, major int) error
 		return fmt.Errorf("PostgreSQL would need %s of shared memory, and this host has %s: leave a fifth of it at least (shared_buffers takes the most)",
 			config.FormatBytes(mb<<20), config.FormatBytes(have))
 	}
+	return m.checkHugePages(ctx, dir)
+}
+
+func (m *Manager) checkHugePages(ctx context.Context, dir string) error {
 	huge, err := m.showTrialParameter(ctx, dir, "huge_pages")
 	if err != nil || huge != "on" {
 		return err
@@ -202,7 +223,8 @@ func (m *Manager) checkStartup(ctx context.Context, dir string, major int) error
 		return fmt.Errorf("read the size of PostgreSQL's huge pages: %w", err)
 	}
 	if have := hugePages("/", kb); have < need {
-		return fmt.Errorf("huge_pages=on needs %d huge pages%s, and this host has %d: use try, or give it more", need, hugePageHint(kb), have)
+		return rejectedError(fmt.Sprintf("huge_pages=on needs %d huge pages%s, and this host has %d: use try, or give it more",
+			need, hugePageHint(kb), have))
 	}
 	return nil
 }
@@ -286,7 +308,11 @@ func (m *Manager) showTrialParameter(ctx context.Context, dir, name string) (str
 		if ctx.Err() != nil {
 			return "", errors.New("PostgreSQL has not read its configuration in time: this host is overloaded, try again later")
 		}
-		if text := postgres.ParseStartupError(stderr.String()); text != "" {
+		text := postgres.ParseStartupError(stderr.String())
+		if strings.Contains(stderr.String(), "FATAL:") && !trialFaultPattern.MatchString(text) {
+			return "", rejectedError(text)
+		}
+		if text != "" {
 			return "", errors.New(text)
 		}
 		return "", fmt.Errorf("try PostgreSQL's configuration: %w", err)

@@ -72,6 +72,9 @@ func (u *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o pr
 	if err != nil {
 		return o, err
 	}
+	if err := u.n.RequireReady(ctx, node.StepReboot, u.n.DataNodes()...); err != nil {
+		return o, err
+	}
 	o.losses, err = u.checkLogical(ctx, o.leader, o.from)
 	if err != nil {
 		return o, err

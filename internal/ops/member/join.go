@@ -76,6 +76,11 @@ func (m *Manager) checkJoin(ctx context.Context, member cluster.Member, replaces
 	if err := m.n.RequireClock(ctx); err != nil {
 		return err
 	}
+	if member.Role == cluster.RoleData {
+		if err := m.n.RequireReady(ctx, node.StepSendCopy, m.n.World().View.Leader); err != nil {
+			return err
+		}
+	}
 	if err := m.checkFloating(ctx, member); err != nil {
 		return err
 	}

@@ -101,6 +101,9 @@ func (r *Recovery) movePrimary(ctx context.Context, run *ops.Run) (time.Duration
 	if err != nil {
 		return 0, err
 	}
+	if err := r.RequireReady(ctx, node.StepRestart, r.World().View.Leader); err != nil {
+		return 0, err
+	}
 	result, err := switchover.AppointAndExecute(ctx, r.Node, run, self)
 	if err != nil && run.AbortState() != "" {
 		run.IfAborted("%s. To finish the move, repeat pgha site move on %s", run.AbortState(), self)

@@ -17,11 +17,19 @@ func planRestart(ctx context.Context, n *node.Node, req api.RestartRequest) (api
 		return api.Plan{}, err
 	}
 	p, err := decideRestart(o, req)
+	if err == nil {
+		err = p.requireReady(ctx, n)
+	}
 	plan := p.describe(o)
 	if err == nil {
 		plan.Steps = append(plan.Steps, switchover.DescribeEndedWork(ctx, n, p.disconnectedNodes(o)...)...)
 	}
 	return plan, err
+}
+
+// requireReady fails if PostgreSQL would not start again on a node of the plan.
+func (p restartPlan) requireReady(ctx context.Context, n *node.Node) error {
+	return n.RequireReady(ctx, node.StepRestart, slices.Concat(p.replicas, p.replicasAfter, []string{p.primary})...)
 }
 
 // disconnectedNodes returns the nodes whose sessions end. The readers of a replica are disconnected when it is promoted.

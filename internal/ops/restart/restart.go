@@ -228,6 +228,9 @@ func restart(ctx context.Context, n *node.Node, op *ops.Run, req api.RestartRequ
 
 func executePlan(ctx context.Context, n *node.Node, steps *ops.Run, o restartObservation, p restartPlan) (api.RestartResult, error) {
 	r := api.RestartResult{Restarted: []string{}, Renewed: map[string][]string{}}
+	if err := p.requireReady(ctx, n); err != nil {
+		return r, err
+	}
 	done := func(name string) {
 		if !slices.Contains(r.Restarted, name) {
 			r.Restarted = append(r.Restarted, name)

@@ -64,7 +64,18 @@ func checkReinit(ctx context.Context, n *node.Node, req api.ReinitRequest) (swit
 	if err := decideReinit(o, req.Node); err != nil {
 		return o, err
 	}
-	return o, decideSource(o.Leader, n.World().Data[o.Leader], req)
+	if err := decideSource(o.Leader, n.World().Data[o.Leader], req); err != nil {
+		return o, err
+	}
+	return o, requireCopy(ctx, n, o.Leader, req.Node)
+}
+
+// requireCopy fails if a copy is known to fail, or not to start.
+func requireCopy(ctx context.Context, n *node.Node, source string, targets ...string) error {
+	if err := n.RequireReady(ctx, node.StepSendCopy, source); err != nil {
+		return err
+	}
+	return n.RequireReady(ctx, node.StepReceiveCopy, targets...)
 }
 
 // openCopySource checks that a node can be reinitialized and connects to the primary. The caller must close the result.

@@ -1,6 +1,7 @@
 package rolling
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,6 +49,9 @@ func (r repairer) evaluate(
 	if err == nil && len(repair.Copy) > 0 && local.HasTablespaces && !req.Discard {
 		err = cluster.Errorf(cluster.CodeConflict, "the damaged data of %s has tablespaces, which cannot be moved aside: "+
 			"repeat with --discard, which deletes it after the other copy is verified", api.AndList(repair.Copy))
+	}
+	if err == nil && len(repair.Copy) > 0 {
+		err = requireCopy(ctx, n, cmp.Or(repair.Switchover, o.Leader), repair.Copy...)
 	}
 	return repair, primary, err
 }

@@ -42,7 +42,7 @@ func AppointAndExecute(ctx context.Context, n *node.Node, steps ops.Steps, targe
 		if leader, err := awaitEligible(ctx, n, steps, target); err != nil || leader == target {
 			return r, err
 		}
-		if r, err = Execute(ctx, n, steps, target); r.From != "" { // the switchover has started
+		if r, err = executeAndFollow(ctx, n, steps, target); r.From != "" { // the switchover has started
 			break
 		}
 	}

@@ -277,6 +277,13 @@ type tracker struct {
 
 // Execute is like [Run] but reports to an operation's steps.
 func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string) (api.HandOverResult, error) {
+	if err := n.RequireReady(ctx, node.StepRestart, n.World().View.Leader); err != nil {
+		return api.HandOverResult{}, err
+	}
+	return executeAndFollow(ctx, n, steps, target)
+}
+
+func executeAndFollow(ctx context.Context, n *node.Node, steps ops.Steps, target string) (api.HandOverResult, error) {
 	t := &tracker{n: n, steps: steps}
 	err := t.switchOver(ctx, target, false)
 	if err == nil {

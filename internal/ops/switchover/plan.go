@@ -42,6 +42,9 @@ func planSwitchover(ctx context.Context, n *node.Node, req api.SwitchoverRequest
 	} else if err != nil {
 		return api.Plan{}, err
 	}
+	if err := n.RequireReady(ctx, node.StepRestart, o.Leader); err != nil {
+		return api.Plan{}, err
+	}
 	p := api.SwitchoverPlan(o.Leader, to)
 	p.Steps = slices.Concat(first, p.Steps, DescribeEndedWork(ctx, n, o.Leader, to))
 	p.Clients = cmp.Or(describePooledClients(n.World().Settings), p.Clients)

@@ -31,6 +31,9 @@ func switchover(ctx context.Context, n *node.Node, o *ops.Run, req api.Switchove
 	}
 	if req.Target != "" && len(n.DataNodes()) > 2 {
 		if seen, _, err := Observe(ctx, n); err == nil && seen.NeedsAppointment(req.Target) {
+			if err := n.RequireReady(ctx, node.StepRestart, seen.Leader); err != nil {
+				return nil, err
+			}
 			return AppointAndExecute(ctx, n, o, req.Target)
 		}
 	}

@@ -21,7 +21,6 @@ import (
 	"pgha/internal/base/run"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
-	"pgha/internal/node/install"
 	"pgha/supervisor"
 )
 
@@ -42,31 +41,6 @@ type BinaryInfo struct {
 // Self describes the running binary.
 func Self(goVersion string) BinaryInfo {
 	return BinaryInfo{Program: programName, Version: api.Version, Go: goVersion}
-}
-
-// Check returns an error if this binary could not run the host's node. It is read-only and safe while the node runs.
-func Check(p config.Paths) error {
-	state, cfg, err := config.LoadNode(p)
-	if err != nil {
-		return err
-	}
-	owners, err := install.LookupOwners(cfg.Role)
-	if err != nil {
-		return err
-	}
-	dir := install.PKIDir(p, owners)
-	for _, r := range cfg.Role.Roles() {
-		if err := dir.Verify(state.ClusterID, state.Node, r); err != nil {
-			return install.CertificateError(err)
-		}
-	}
-	if cfg.Role != cluster.RoleData {
-		return nil
-	}
-	if _, err := cluster.LoadSealingKey(p.SealingKey()); err != nil {
-		return fmt.Errorf("load sealing key: %w", err)
-	}
-	return nil
 }
 
 // Inspect returns the description and hex SHA-256 of the binary at path. It fails unless that is a pgha that runs on this host.

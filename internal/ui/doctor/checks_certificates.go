@@ -55,7 +55,7 @@ var certificateChecks = []Check{
 	},
 	{
 		ID: "secrets", Group: "certificates", Subject: "that only their owners can read keys and passwords",
-		needs:  []string{srcFiles},
+		needs: []string{srcFiles}, causes: []string{checkNextStart, checkDaemon},
 		Impact: "A user who can read a key can impersonate this node.",
 		Remedy: "Remove the permissions (chmod o-rwx FILE), then replace the secrets: pgha cert renew NODE, pgha rotate passwords.",
 		node: func(_ *Observation, f *Facts) verdict {

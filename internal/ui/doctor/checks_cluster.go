@@ -194,7 +194,7 @@ func decideDaemon(d *DaemonFailure) verdict {
 			"check pgha logs; systemd restarts the daemon automatically if it hangs")
 	case d.Config != "":
 		return critical("pgha is not running on this host and cannot start: "+d.Config,
-			"fix the configuration, then: systemctl start pgha")
+			"fix the configuration or the named files, then: systemctl start pgha")
 	case d.Taken != "":
 		return critical("pgha is not running on this host and cannot start: "+d.Taken,
 			"stop the process that uses the port, then: systemctl start pgha")

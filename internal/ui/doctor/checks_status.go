@@ -8,10 +8,20 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
+const checkNextStart = "next-start"
+
 // statusChecks show the decisions of status, so that doctor cannot report a degraded cluster as healthy.
 var statusChecks = []Check{
 	applicationCheck, hostEventsCheck,
 	notifyCheck, bypassCheck,
+	{
+		ID: checkNextStart, Group: "PostgreSQL", Subject: "what the next start or copy needs", needs: []string{srcPgha},
+		Impact: "The node runs now, but would stay down after a restart, or cannot be copied to a new replica.",
+		Remedy: "pgha doctor --fix on that node repairs modes and owners. Correct other files as the finding says.",
+		node: func(_ *Observation, f *Facts) verdict {
+			return render(f.Pgha.Report.ActiveConditions().With(api.CodeStartBlocked, api.CodeTimelineHistory)...).onNode()
+		},
+	},
 	{
 		ID: "read-only", Group: "PostgreSQL", Subject: "read-only defaults", needs: []string{srcPgha}, dataOnly: true,
 		Impact: "Writes fail in every session that does not override default_transaction_read_only.",

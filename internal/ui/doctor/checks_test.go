@@ -390,6 +390,9 @@ var certificateCases = []checkCase{
 		Critical, "signed by beef", "pgha cert renew n1"},
 	{"rotation", "unfinished", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Unconfirmed = "etcd has not read the CA" },
 		Warning, "etcd has not", "pgha rotate"},
+	{"next-start", "blocked", func(_ *Observation, n1, _ *Facts) {
+		n1.Pgha.Report.Conditions = api.Conditions{api.CodeStartBlocked.New("/k.pem can be read by others", "pgha doctor --fix")}
+	}, Critical, "/k.pem", "pgha doctor --fix"},
 	{"secrets", "open", func(_ *Observation, n1, _ *Facts) { n1.Files.Open = []string{"/k.pem"} },
 		Critical, "/k.pem", "chmod o-rwx /k.pem"},
 }

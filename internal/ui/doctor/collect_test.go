@@ -121,14 +121,18 @@ Unattended-Upgrade::Package-Blacklist:: "p|h";`, Apt{}},
 func TestRunLocalWithoutDaemon(t *testing.T) {
 	dir := t.TempDir()
 	p := config.Paths{Etc: dir, Lib: dir, Run: dir, Log: dir}
-	if _, err := RunLocal(t.Context(), p); !errors.Is(err, config.ErrNoNode) {
+	checkStart := func(p config.Paths) error {
+		_, err := config.Load(p.Config())
+		return err
+	}
+	if _, err := RunLocal(t.Context(), p, checkStart); !errors.Is(err, config.ErrNoNode) {
 		t.Errorf("%v, want that it is no node", err)
 	}
 	state := config.State{Phase: config.PhaseReady, Node: "w", Role: cluster.RoleWitness, ClusterID: "c", ClusterName: "main"}
 	if err := state.Save(p); err != nil {
 		t.Fatal(err)
 	}
-	r, err := RunLocal(t.Context(), p)
+	r, err := RunLocal(t.Context(), p, checkStart)
 	if err != nil || r.Worst != Critical || r.Findings[0].ID != checkDaemon ||
 		!strings.Contains(r.Findings[0].Found, "pgha.yml does not exist") {
 		t.Errorf("a node without its configuration: %+v, %v", r, err)

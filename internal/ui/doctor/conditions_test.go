@@ -62,6 +62,7 @@ var conditionOfCheck = map[string]api.Code{
 	"certificates":          api.CodeCertificateExpiring,
 	"ca":                    api.CodeCAExpiring,
 	"disk-space":            api.CodeDiskFilling,
+	"next-start":            api.CodeStartBlocked,
 	"disk-failed":           api.CodeDiskFailed,
 	"disk-files":            api.CodeInodesLow,
 	"etcd-size":             api.CodeEtcdAlarm,

@@ -251,7 +251,7 @@ type ProxyServer struct {
 type DaemonFailure struct {
 	Hangs     bool   `json:"hangs"`             // accepts connections but times out
 	Removed   string `json:"removed,omitempty"` // message about the node's removal
-	Config    string `json:"config,omitempty"`  // error from loading the configuration
+	Config    string `json:"config,omitempty"`  // the faults of its files
 	Taken     string `json:"taken,omitempty"`   // processes that occupy the daemon's ports
 	Disks     string `json:"disks,omitempty"`   // file systems that have failed
 	LastError string `json:"last_error,omitempty"`

@@ -58,8 +58,8 @@ func newObservation(e api.Examinations, at time.Time) *Observation {
 }
 
 // RunLocal checks the cluster through the local daemon, or only this host if the daemon does not answer. It fails if the host is
-// not a node or the daemon refuses the request.
-func RunLocal(ctx context.Context, p config.Paths, names ...string) (Report, error) {
+// not a node or the daemon refuses the request. checkStart returns why the daemon would not start.
+func RunLocal(ctx context.Context, p config.Paths, checkStart func(config.Paths) error, names ...string) (Report, error) {
 	r, err := Run(ctx, api.NewLocal(p), names...)
 	hangs := errors.Is(err, context.DeadlineExceeded)
 	if err == nil || ctx.Err() != nil || !hangs && !errors.Is(err, api.ErrNotRunning) {
@@ -78,6 +78,11 @@ func RunLocal(ctx context.Context, p config.Paths, names ...string) (Report, err
 		Nodes: map[string]*Facts{}, NodeErrors: map[string]string{}}
 	o.Down = s.diagnoseDaemon(ctx, hangs)
 	o.Down.Disks = failedDisks
+	if !hangs && failedDisks == "" {
+		if err := checkStart(p); err != nil {
+			o.Down.Config = err.Error()
+		}
+	}
 	if len(names) == 0 || slices.Contains(names, s.state.Node) {
 		o.Nodes[s.state.Node] = collectSources(ctx, s, sources)
 	}
@@ -91,9 +96,6 @@ func (n *localNode) diagnoseDaemon(ctx context.Context, hangs bool) *DaemonFailu
 	d := &DaemonFailure{Hangs: hangs, Cause: "the daemon was not started, or has exited"}
 	if r := n.state.Removed; r != nil {
 		d.Removed = r.Text(n.state.ClusterName)
-	}
-	if n.cfgErr != nil {
-		d.Config = n.cfgErr.Error()
 	}
 	var taken []string
 	for _, port := range n.cfg.Ports.Of("pgha") {
