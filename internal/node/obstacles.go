@@ -47,7 +47,7 @@ func decideReady(step Step, o Obstacles) []string {
 func (n *Node) RequireReady(ctx context.Context, step Step, names ...string) error {
 	var refusals []string
 	for name, result := range n.findObstacles(ctx, names) {
-		if found := decideReady(step, result.Value); len(found) > 0 {
+		if found := decideReady(step, result.Value); result.Err == nil && len(found) > 0 {
 			refusals = append(refusals, name+" "+string(step)+": "+strings.Join(found, "; "))
 		}
 	}

@@ -46,6 +46,7 @@ var guards = map[string]guard{
 	"operation site-move .repository":           {"main.repositoryChoice", "take-over"},
 
 	"task list-claims":    {"backup.presumeClaims", "CodeBadRequest"},
+	"task find-obstacles": {"node.RequireReady", "Err"},
 	"task give-up-claim":  {"backup.withoutRead", "presumed"},
 	"task read-operation": {"ops.readOn", "CodeBadRequest"},
 	"task stop-operation": {"ops.lock", "ID"},
