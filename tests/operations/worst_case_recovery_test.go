@@ -90,16 +90,16 @@ func (r *recoveryRig) testVMRollback(t *testing.T, w *testbed.Writer) {
 	r.mustPowerOff(t, old)
 	r.restoreDisk(t, old, disk)
 	r.mustPowerOn(t, old)
-	awaitSelfFenced := func() {
+	awaitSelfFenced := func(advice string) {
 		t.Helper()
 		s := r.AwaitStatus(t, old, "refusal to serve", func(s api.Status) bool {
-			return s.Conditions.Has(api.CodeDiskRolledBack) && strings.Contains(strings.Join(s.ToDo, " "), "pgha reset --force")
+			return s.Conditions.Has(api.CodeDiskRolledBack) && strings.Contains(strings.Join(s.ToDo, " "), advice)
 		})
 		if s.Health != api.Unknown {
 			t.Errorf("health %s: %s", s.Health, s.Verdict)
 		}
 	}
-	awaitSelfFenced()
+	awaitSelfFenced("pgha reset --force")
 	r.AwaitCommit(t, w)
 	r.awaitPostgresStopped(t, old)
 	// The node must stay fenced when the peer that revealed the rollback is unreachable.
@@ -108,7 +108,7 @@ func (r *recoveryRig) testVMRollback(t *testing.T, w *testbed.Writer) {
 		t.Fatal(err)
 	}
 	r.mustPowerOn(t, old)
-	awaitSelfFenced()
+	awaitSelfFenced("bring back " + survivor)
 	if err := r.Host(survivor).LinkUp(); err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ func lossConditions(o observation, f nextstep.Facts, m api.MemberStatus) (out ap
 	add := func(code api.Code, message string) { out = append(out, code.New(message, remedyFor(f, m)).On(m.Name)) }
 	switch m.OutOfService {
 	case api.CodeEtcdDataLost:
-		add(api.CodeEtcdDataLost, "etcd's data on "+m.Name+" is missing or damaged")
+		add(api.CodeEtcdDataLost, "etcd's data on "+m.Name+" is missing, damaged or not mounted")
 	case api.CodeDiskRolledBack:
 		add(api.CodeDiskRolledBack, "the disk of "+m.Name+" was reverted to a snapshot")
 	}

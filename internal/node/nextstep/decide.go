@@ -47,6 +47,7 @@ func afterExclusion(self api.MemberStatus) api.NextSteps {
 		reset.Text = config.RemovalRemedy
 		return api.NextSteps{reset}
 	}
+	reset.Loses = "the commits that only this generation has"
 	reset.Text = "if the new generation is the real cluster, run pgha reset here, which moves the data aside, " +
 		"and join again with a token from there (pgha token create)"
 	overrule := run(self.Name, "pgha recover quorum --overrule")

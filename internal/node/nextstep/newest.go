@@ -13,8 +13,10 @@ import (
 
 // continueWithNewest returns the way to a primary with the newest data within reach, for the case that all of rescues are impossible.
 func continueWithNewest(f Facts, rescues api.NextSteps) api.NextSteps {
-	if unknown := describeUnknown(f); unknown != "" {
-		return wait("wait: " + unknown)
+	for _, m := range f.Members {
+		if unknown := describeUnknown(f, m); unknown != "" {
+			return awaitReport(m, unknown)
+		}
 	}
 	var lost []string
 	for _, step := range rescues {
@@ -35,24 +37,29 @@ func continueWithNewest(f Facts, rescues api.NextSteps) api.NextSteps {
 		Text: "pgha knows no other copy of the data; if you have a disk, a VM backup or a repository: pgha help disaster-recovery"})
 }
 
-// describeUnknown names a fact that a node which answers has yet to report, or returns "".
-func describeUnknown(f Facts) string {
-	for _, m := range f.membersWhere(func(m api.MemberStatus) bool { return isDataNode(m) && m.Reachable }) {
-		isStarting := f.Quorum == QuorumPresent && isInService(m) && m.Postgres == "" && !m.DataDir.IsAbsent() && !failsToStart(m)
-		needsRecovery := f.Quorum == QuorumLost && !m.Remote || m.OutOfService != ""
-		switch {
-		case isStarting:
-			return "PostgreSQL is starting on " + m.Name + "; if that lasts, run there: pgha logs patroni"
-		case m.DataDir.State == "" && m.Postgres == "" && !failsToStart(m):
-			return m.Name + " has not said whether it has data; if that lasts, run there: pgha status"
-		case m.DataDir.State == "": // version 0.5.0 reports no more
-		case m.Repository.State == "":
-			return m.Name + " is reading its backup repository"
-		case needsRecovery && m.Recovery.Text == "":
-			return m.Name + " is reading its WAL"
-		}
+// describeUnknown names a fact that a data node which answers has yet to report, or returns "".
+func describeUnknown(f Facts, m api.MemberStatus) string {
+	mayStart := m.Postgres == "" && !m.DataDir.IsAbsent() && !failsToStart(m)
+	needsRecovery := f.Quorum == QuorumLost && !m.Remote || m.OutOfService != ""
+	switch {
+	case !isDataNode(m), !m.Reachable:
+	case mayStart && m.DataDir.State == "":
+		return m.Name + " has not said whether it has data"
+	case mayStart && f.Quorum == QuorumPresent && isInService(m):
+		return m.DescribeStopped() + ", and may still start"
+	case m.DataDir.State == "": // version 0.5.0 reports no more
+	case m.Repository.State == "":
+		return m.Name + " is reading its backup repository"
+	case needsRecovery && m.Recovery.Text == "":
+		return m.Name + " is reading its WAL"
 	}
 	return ""
+}
+
+// awaitReport leaves it to the operator to turn a node that never reports, as on a disk that hangs, into a silent one.
+func awaitReport(m api.MemberStatus, unknown string) api.NextSteps {
+	text := fmt.Sprintf("if that lasts, run pgha doctor on %s; if that node cannot be repaired, power it off, and ask another one", m.Name)
+	return append(wait("wait: "+unknown), api.NextStep{Action: api.StepRepairHost, Node: m.Name, Text: text})
 }
 
 // walEnd returns the end of the node's WAL, which is zero if unknown.

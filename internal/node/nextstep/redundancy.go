@@ -55,7 +55,9 @@ func ForMember(f Facts, m api.MemberStatus) api.NextSteps {
 			m.Name, f.Primary)
 		return unlessLastIntactCopy(f, m, step)
 	case m.EtcdDiffers:
-		return unlessLastIntactCopy(f, m, run(m.Name, "pgha reset"))
+		step := run(m.Name, "pgha reset")
+		step.Text = "on " + m.Name + " run pgha reset, then join it again"
+		return unlessLastIntactCopy(f, m, step)
 	case m.DataDir.State == api.DataDirUnmounted:
 		return api.NextSteps{mountDisk(m)}
 	case m.EtcdAway != "":
