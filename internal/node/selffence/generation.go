@@ -45,7 +45,7 @@ type Generation struct {
 	// Kept names the members that follow this generation. Ancestors are the IDs of the generations from which it descends.
 	Kept      []string `json:"kept,omitempty"`
 	Ancestors []string `json:"ancestors,omitempty"`
-	// TookOver means that the backup repository had no other writer when the generation began, or that the operator chose to stop it.
+	// TookOver stops a former cluster whatever its WAL shows: the operator said so, or its archive had just fallen silent.
 	TookOver bool `json:"took_over,omitempty"`
 	// Detached marks a test copy and its descendants. The copy and the original ignore each other.
 	Detached bool `json:"detached,omitempty"`

@@ -20,8 +20,6 @@ import (
 const (
 	// keyRivals, followed by a generation's ID, records a verdict of [selffence.DecideRival]. The WAL that proved it will expire.
 	keyRivals = "rivals/"
-	// maxArchivePause is the longest time between two WAL files of an idle primary, with a margin.
-	maxArchivePause = 6 * time.Minute
 	// conflictDelay is how long WAL waits for the archiver before it is compared with the archive.
 	conflictDelay = 20 * time.Second
 )
@@ -42,9 +40,9 @@ func decideKeptArchiving(a pgbackrest.Archive, timeline uint32, at, now time.Tim
 	case next == 0: // that WAL has expired; hosts that were lost would have found the generation right after their start
 		return times[len(times)-1].Sub(times[0]) > time.Hour
 	case next == len(times):
-		return now.Sub(times[next-1]) <= maxArchivePause
+		return now.Sub(times[next-1]) <= pgbackrest.MaxPause
 	}
-	return times[next].Sub(times[next-1]) <= maxArchivePause
+	return times[next].Sub(times[next-1]) <= pgbackrest.MaxPause
 }
 
 // isRival applies [selffence.DecideRival] to a generation in the repository.

@@ -22,6 +22,8 @@ func (r *Recovery) forkAndBegin(ctx context.Context, run *ops.Run, number uint64
 		if err := r.forkData(ctx, run, b); err != nil {
 			return api.RecoverResult{}, err
 		}
+		run.IfAborted("no generation has begun, but this node's data has left the cluster's timeline and only seems to be the newest: "+
+			"repeat the command, or continue on a member that has returned and run pgha reinit %s", r.Config.Name)
 		if err := recheck(); err != nil {
 			return api.RecoverResult{}, err
 		}

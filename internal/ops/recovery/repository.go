@@ -139,7 +139,7 @@ func (r *Recovery) claimRepository(ctx context.Context, run *ops.Run, v reposito
 		run.Report("continuing without the backup repository: %s", err)
 		return choice.Overrule, nil
 	}
-	return true, context.Cause(ctx)
+	return decideTookOver(choice, time.Since(v.listed.LastWrite())), context.Cause(ctx)
 }
 
 // hasFinishedSegment recognizes the files that a former primary archives while it shuts down.

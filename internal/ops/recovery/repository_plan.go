@@ -65,6 +65,12 @@ func decideRepository(v repositoryView, choice api.RepositoryChoice, allowLoss b
 	return ""
 }
 
+// decideTookOver returns [selffence.Generation.TookOver] for an archive that seems idle. A long pause may only mean that a test copy's
+// clock is ahead. It needs no claim, because the former cluster finds a real one in its own WAL.
+func decideTookOver(choice api.RepositoryChoice, pause time.Duration) bool {
+	return choice.Overrule || pause <= pgbackrest.MaxPause+time.Minute
+}
+
 // dataStep is what happens to the node's data before the generation starts.
 type dataStep struct {
 	fork   bool // it takes a new timeline without crash recovery

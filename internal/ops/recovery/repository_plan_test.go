@@ -59,3 +59,14 @@ func TestOverruledTimelinesAreNotReplayed(t *testing.T) {
 		t.Errorf("got timeline %d", got)
 	}
 }
+
+func TestDecideTookOver(t *testing.T) {
+	for _, tc := range []struct {
+		pause          time.Duration
+		overrule, want bool
+	}{{pgbackrest.IdleTimeout, false, true}, {pgbackrest.MaxPause, false, true}, {time.Hour, false, false}, {time.Hour, true, true}} {
+		if got := decideTookOver(api.RepositoryChoice{Overrule: tc.overrule}, tc.pause); got != tc.want {
+			t.Errorf("%+v: got %t", tc, got)
+		}
+	}
+}

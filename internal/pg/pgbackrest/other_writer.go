@@ -13,6 +13,8 @@ const (
 	// IdleTimeout is how long an archive must be idle before its cluster counts as lost. A live cluster writes a heartbeat
 	// every minute and archives it within another, or else marks the archive as alive.
 	IdleTimeout = 2 * time.Minute
+	// MaxPause is the longest time between two WAL files of an idle primary, with a margin.
+	MaxPause = 6 * time.Minute
 
 	idlePollInterval = 5 * time.Second
 	arrivalLayout    = "2006-01-02 15:04:05-07"
