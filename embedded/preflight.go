@@ -111,7 +111,8 @@ func planFirstStart(ctx context.Context, cfg Config) (startPlan, error) {
 func memberIDString(id uint64) string { return fmt.Sprintf("%x", id) }
 
 func removedError(id string) error {
-	return fmt.Errorf("%w: member %s; its etcd data is no longer usable: %s", ErrRemoved, id, adviceRejoin)
+	return fmt.Errorf("%w: member %s; its etcd data is no longer usable: "+
+		"reset this host (pgha reset --force) and join it to the cluster again", ErrRemoved, id)
 }
 
 // checkSpace requires free space for the WAL segment that etcd preallocates at startup. After a full disk it requires twice as

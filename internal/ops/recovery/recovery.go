@@ -52,10 +52,11 @@ type Host struct {
 // Recovery takes snapshots of the cluster's state and recovers the cluster on this node.
 type Recovery struct {
 	*node.Node
-	host      Host
-	busy      sync.Mutex // held by a recovery or a site move
-	followers followerQueue
-	source    atomic.Pointer[api.RecoverySource] // nil while the node is in service with a quorum
+	host         Host
+	busy         sync.Mutex // held by a recovery or a site move
+	followers    followerQueue
+	source       atomic.Pointer[examinedSource] // nil while the node is in service with a quorum
+	isDataAbsent atomic.Bool                    // by the last report
 }
 
 var errBusy = cluster.Errorf(cluster.CodeConflict, "a recovery or a site move is already running on this node: wait until it finishes")

@@ -18,6 +18,18 @@ const (
 	sourceInterval = 30 * time.Second
 )
 
+// examinedSource is outdated once a premise changes, as when the data disk is mounted.
+type examinedSource struct {
+	api.RecoverySource
+	premises sourcePremises
+}
+
+type sourcePremises struct{ canServe, runsEtcd, isDataAbsent bool }
+
+func (r *Recovery) sourcePremises() sourcePremises {
+	return sourcePremises{canServe: r.host.SelfFence.CanServe(), runsEtcd: r.host.Etcd() != nil, isDataAbsent: r.isDataAbsent.Load()}
+}
+
 // sourceJob examines this node while it may have to start a generation, so that status gives the verdict of the plan.
 func (r *Recovery) sourceJob() schedule.Job {
 	applies := func() bool { return !r.World().ViewFresh || !r.host.SelfFence.CanServe() }
@@ -29,7 +41,7 @@ func (r *Recovery) sourceJob() schedule.Job {
 			}
 			return sourceInterval
 		},
-		On: func() any { return [2]bool{r.host.SelfFence.CanServe(), r.host.Etcd() == nil} },
+		On: func() any { return r.sourcePremises() },
 		Run: func(ctx context.Context) error {
 			if !poll.Sleep(ctx, sourceDelay) || !applies() {
 				return nil
@@ -37,7 +49,8 @@ func (r *Recovery) sourceJob() schedule.Job {
 			if r.host.SelfFence.CanServe() {
 				r.awaitEtcd(ctx) // reading its files would lock them
 			}
-			r.source.Store(new(r.examineSource(ctx)))
+			premises := r.sourcePremises()
+			r.source.Store(&examinedSource{r.examineSource(ctx), premises})
 			return nil
 		},
 		Stop: func() { r.source.Store(nil) },
@@ -45,8 +58,9 @@ func (r *Recovery) sourceJob() schedule.Job {
 }
 
 func (r *Recovery) reportSource(_ context.Context, report *api.Report) {
-	if source := r.source.Load(); source != nil {
-		report.Recovery = *source
+	r.isDataAbsent.Store(report.DataDir.IsAbsent())
+	if source := r.source.Load(); source != nil && source.premises == r.sourcePremises() {
+		report.Recovery = source.RecoverySource
 	}
 }
 
