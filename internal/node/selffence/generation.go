@@ -182,7 +182,9 @@ func (m *Monitor) blockStarts() {
 // fenceNode takes this node out of service permanently. It closes the gate immediately, then stops etcd, PostgreSQL and HAProxy.
 func (m *Monitor) fenceNode(f Fence) {
 	m.mu.Lock()
-	if m.fence != nil {
+	earlier := m.fence
+	// A rolled-back node that missed its replacement would go on advising a recovery of its own.
+	if earlier != nil && (earlier.Kind == KindReplaced || f.Kind != KindReplaced) {
 		m.mu.Unlock()
 		return
 	}
@@ -190,7 +192,9 @@ func (m *Monitor) fenceNode(f Fence) {
 	m.fence = &f
 	// Close the gate before the write, which may fail.
 	m.host.FenceGate(f.Text)
-	close(m.fencedCh)
+	if earlier == nil {
+		close(m.fencedCh)
+	}
 	err := m.save(m.file())
 	m.mu.Unlock()
 	if f.Kind == KindReplaced { // allow a reset, as for any removed node

@@ -256,3 +256,13 @@ func TestGenerationSupersedes(t *testing.T) {
 		})
 	}
 }
+
+func TestRolledBackNodeLearnsOfItsReplacement(t *testing.T) {
+	h := newHost(t, "n1", t.TempDir())
+	for _, kind := range []string{KindDiskRolledBack, KindReplaced, KindDiskRolledBack} {
+		h.fenceNode(Fence{Kind: kind, Text: kind})
+	}
+	if got := h.restart().Fenced().Kind; got != KindReplaced {
+		t.Errorf("the node is fenced as %s", got)
+	}
+}

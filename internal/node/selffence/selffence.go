@@ -119,7 +119,7 @@ func (m *Monitor) FencedNotify() <-chan struct{} {
 
 // OutOfService returns the status of a fenced or removed node, or nil.
 func (m *Monitor) OutOfService() *api.Status {
-	if f := m.Fenced(); f != nil {
+	if f := m.Fenced(); f != nil && (f.Kind == KindReplaced || m.Removal() == nil) {
 		s := m.fencedStatus(*f)
 		return &s
 	}
