@@ -15,6 +15,7 @@ import (
 	"pgha/api"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // vmRig follows docs/runbooks/vm-backups.md on a cluster with an off-site repository.
@@ -288,7 +289,7 @@ func TestRevertedTogether(t *testing.T) {
 		clustertest.Must(t, r.Host(host).Thaw())
 	}
 	r.until(t, "a commit", func() error {
-		_, err := r.Pgha(timeoutCtx(t, waitTimeout), "n1", "psql", "-c", "UPDATE marks SET name = name")
+		_, err := r.Pgha(timeoutCtx(t, waitTimeout), "n1", "psql", "-d", testbed.AppDatabase, "-c", "UPDATE marks SET name = name")
 		return err
 	})
 	r.archiveMark(t, "n1", "third")
