@@ -18,6 +18,7 @@ var (
 	sequentialPackages = []string{
 		"api", "assets", "assets/grafana", "cmd/pgha", "docs", "embedded", "systemd",
 		"tests/bench", "tests/clients", "tests/cluster", "tests/clustertest", "tests/deps", "tests/scan", "tests/testbed",
+		"tests/recoverymodel",
 		"internal/host/harden", "internal/lab/demobed", "internal/model/cluster", "internal/model/config", "internal/node/install",
 		"internal/pg/haproxy", "internal/pg/pgbackrest", "internal/pg/pgbouncer", "internal/pg/sqladmin",
 		"internal/ui/bundle", "internal/ui/doctor", "internal/ui/watch", "internal/ui/web",

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -81,7 +80,7 @@ type Fence struct {
 	Kind string    `json:"kind"`
 	At   time.Time `json:"at"`
 	Text string    `json:"text"`
-	ToDo []string  `json:"to_do"`
+	ToDo []string  `json:"to_do"` // of versions up to 0.5.0; the steps depend on the present state of the other nodes
 }
 
 // generationFile is the persisted generation and fence.
@@ -225,17 +224,17 @@ func (m *Monitor) StopIfFenced(ctx context.Context) error {
 
 func (m *Monitor) fencedStatus(f Fence) api.Status {
 	if f.Kind == KindDiskRolledBack {
-		return m.outOfServiceStatus(api.CodeDiskRolledBack, f.Text, f.ToDo...)
+		return m.outOfServiceStatus(api.CodeDiskRolledBack, f.Text)
 	}
-	return m.outOfServiceStatus(api.CodeGenerationReplaced, f.Text, f.ToDo...)
+	return m.outOfServiceStatus(api.CodeGenerationReplaced, f.Text)
 }
 
-// outOfServiceStatus returns a status that has one condition and no view of the cluster.
-func (m *Monitor) outOfServiceStatus(code api.Code, message string, remedies ...string) api.Status {
+// outOfServiceStatus returns a status that has one condition and no view of the cluster. Package health adds the next steps.
+func (m *Monitor) outOfServiceStatus(code api.Code, message string) api.Status {
 	return api.Status{
 		Cluster: m.State.ClusterName, ClusterID: m.State.ClusterID, SeenBy: m.Config.Name, At: time.Now(), Health: api.Unknown,
-		Members: []api.MemberStatus{}, Verdict: message, ToDo: remedies, Problems: []string{message},
-		Conditions: api.Conditions{code.New(message, strings.Join(remedies, "; ")).On(m.Config.Name)},
+		Members: []api.MemberStatus{}, Verdict: message, Problems: []string{message},
+		Conditions: api.Conditions{code.New(message, "").On(m.Config.Name)},
 	}
 }
 
@@ -252,8 +251,6 @@ func (m *Monitor) replacedFence(own, newer Generation) Fence {
 		Kind: KindReplaced,
 		Text: fmt.Sprintf("this node belongs to generation %d of cluster %s, which %s has replaced by generation %d at %s%s",
 			own.Number, m.State.ClusterName, newer.By, newer.Number, newer.At.UTC().Format("2006-01-02 15:04:05Z"), m.lossNote(own)),
-		ToDo: []string{"pgha reset here (its data is moved aside, not deleted), then join again with a token of " +
-			newer.By + " (pgha token create)"},
 	}
 }
 
@@ -267,11 +264,6 @@ func (m *Monitor) rollbackFence(peer string, seen, local mark) Fence {
 		Text: fmt.Sprintf("this node's disk is older than what %s has seen of it (start %d mark %d there, start %d mark %d here): "+
 			"it was restored from a snapshot or a copy, and must not vote or serve clients%s",
 			peer, seen.Start, seen.Beat, local.Start, local.Beat, loss),
-		ToDo: []string{
-			fmt.Sprintf("if the others have a primary: pgha reset --force here, pgha member replace %s on another node, "+
-				"then pgha join here with the token that it prints; the data is copied again", m.Config.Name),
-			"if no other node can continue: pgha recover quorum on the data node that was never rolled back, or rolled back the least",
-		},
 	}
 }
 

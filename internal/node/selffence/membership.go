@@ -215,7 +215,7 @@ func (m *Monitor) OnEtcdRemoved(ctx context.Context) {
 }
 
 func (m *Monitor) removedStatus(r config.Removal) api.Status {
-	return m.outOfServiceStatus(api.CodeRemoved, r.Text(m.State.ClusterName), config.RemovalRemedy)
+	return m.outOfServiceStatus(api.CodeRemoved, r.Text(m.State.ClusterName))
 }
 
 // stopProcesses stops the managed processes and records a failure, including a timeout, under code.

@@ -39,7 +39,7 @@ func TestFenceSurvivesRestart(t *testing.T) {
 	if restarted.CanStartEtcd(t.Context()) {
 		t.Error("its etcd may start")
 	}
-	if s := restarted.Status(t.Context()); s.Health != api.Unknown || s.Verdict != b.Text || len(s.ToDo) == 0 {
-		t.Errorf("status is %s: %s %v", s.Health, s.Verdict, s.ToDo)
+	if s := restarted.Status(t.Context()); s.Health != api.Unknown || s.Verdict != b.Text {
+		t.Errorf("status is %s: %s", s.Health, s.Verdict)
 	}
 }

@@ -58,9 +58,7 @@ func decideRecover(o recoverObservation) string {
 	switch {
 	case o.witness:
 		return fmt.Sprintf("this is a witness: it has no data and cannot decrypt the cluster's secrets. "+
-			"Run the command on a data node (%s). If no data node is left, restore the cluster from its backups on a new host: "+
-			"pgha init --restore-file FILE",
-			strings.Join(o.dataNodes, ", "))
+			"Run the command on a data node (%s)", strings.Join(o.dataNodes, ", "))
 	case o.req.Detach && o.req.Repository != api.RepositoryChoice{}:
 		return "a detached copy does not use the backup repository: omit --take-over, --overrule and --no-replay"
 	case o.outOfService != "" && !o.diskRolledBack && !o.replaced:
@@ -382,7 +380,7 @@ func (r *Recovery) databaseProblem() string {
 	}
 	const cannotStart = "PostgreSQL cannot start on this node, so the recovered cluster would have no primary"
 	if err := patroni.CheckStartable(r.Config.Postgres.DataDir); err != nil {
-		return fmt.Sprintf("%s: %v. Recover on another data node, or from the backups: pgha help disaster-recovery", cannotStart, err)
+		return fmt.Sprintf("%s: %v", cannotStart, err)
 	}
 	if r.host.StartFailure != nil {
 		if reason := r.host.StartFailure(); reason != "" {

@@ -224,7 +224,7 @@ func (r *Recovery) observeMove(ctx context.Context, req api.SiteMoveRequest) (o 
 		o.from = cluster.Member{Site: g.Site}.SiteName()
 	}
 	if s := r.host.SelfFence.OutOfService(); s != nil {
-		o.outOfService = s.Verdict + ": " + strings.Join(s.ToDo, "; ")
+		o.outOfService = s.Verdict
 	}
 	if o.from != o.self.SiteName() {
 		var wg sync.WaitGroup // each waits for a timeout if the other site is down
