@@ -17,6 +17,8 @@ const (
 	// The first read waits for shortOutage, or for ordinaryOutage on a node that a failover may be about to promote.
 	shortOutage    = 3 * time.Second
 	ordinaryOutage = 15 * time.Second
+	// firstAnswerTimeout is how long a silent repository holds up the advice of status.
+	firstAnswerTimeout = 20 * time.Second
 )
 
 // repositoryWatch fills [api.Report.Repository] while the cluster has no primary. It needs neither etcd nor a data directory.
@@ -43,7 +45,8 @@ func (w *repositoryWatch) job() schedule.Job {
 }
 
 func (w *repositoryWatch) lacksPrimary() bool {
-	if w.m.host.OwnsGate() {
+	// Without a quorum, the last primary remains the gate's owner.
+	if world := w.m.n.World(); w.m.host.OwnsGate() && world.ViewFresh && world.View.Leader == w.m.n.Config.Name {
 		return false
 	}
 	for _, r := range w.m.n.Peers.RecentReports() {
@@ -65,6 +68,8 @@ func (w *repositoryWatch) read(ctx context.Context) error {
 	if time.Since(w.since) < delay {
 		return nil
 	}
+	silent := &api.Repository{State: api.RepositoryUnreachable, Problem: "it has not answered yet"}
+	defer time.AfterFunc(firstAnswerTimeout, func() { w.seen.CompareAndSwap(nil, silent) }).Stop()
 	e, local, err := w.m.host.OwnRepository(ctx)
 	seen := api.Repository{State: api.RepositoryEmpty}
 	switch {
