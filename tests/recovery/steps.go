@@ -12,6 +12,9 @@ import (
 	"pgha/tests/clustertest"
 )
 
+// startsGeneration matches the commands that wait until the last write to an off-site repository is two minutes old.
+var startsGeneration = regexp.MustCompile(`^pgha (recover quorum|snapshot restore|init)`)
+
 // take carries out a possible step. A refusal fails the test.
 func (tr *trial) take(t *testing.T, step api.NextStep) {
 	tr.announced = tr.announced || step.Loses != ""
@@ -19,6 +22,9 @@ func (tr *trial) take(t *testing.T, step api.NextStep) {
 		if tr.isRunning(name) {
 			clustertest.Must(t, tr.Signal(name, syscall.SIGTERM))
 		}
+	}
+	if tr.Backups.isOffSite() && startsGeneration.MatchString(step.Command) {
+		clustertest.BackdateRepository(t, tr.Repository)
 	}
 	h := tr.find(step.Node)
 	switch {
@@ -93,7 +99,6 @@ func (tr *trial) restoreOnNewHost(t *testing.T, step api.NextStep) {
 	h := tr.hosts[free]
 	tr.provideHost(t, h)
 	tr.reachRepository(t)
-	clustertest.BackdateRepository(t, tr.Repository)
 	tr.commands = append(tr.commands, time.Now())
 	_, err := tr.Restore(limit(t), h.name, tr.KeyFile, strings.Fields(flags)...)
 	clustertest.Must(t, err)
