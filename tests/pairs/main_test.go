@@ -8,6 +8,7 @@ import (
 
 	"pgha/tests/clustertest"
 	"pgha/tests/lab"
+	"pgha/tests/recovery"
 )
 
 // bin is the binary under test: PGHA_BIN, or a fresh build.
@@ -23,14 +24,20 @@ func TestMain(m *testing.M) {
 	os.Exit(clustertest.Main(m, &bin))
 }
 
-// TestFourPairs has pairs that are quick, and whose outcome depends on no timing.
+// TestFourPairs has pairs that are quick, and whose outcome depends on no timing. Three recoveries then use its cluster, to save time.
 func TestFourPairs(t *testing.T) {
-	newSuite(t, bin).Try(t, []Pair{
+	s := newSuite(t, bin)
+	s.Try(t, []Pair{
 		{Table, Primary, SameCommand, Done},
 		{Beside, Replica, Cancel, Canceled},
 		{Reinit, Primary, OtherCommands, Done},
 		{Discard, Primary, LostTerminal, Done},
 	})
+	states, err := recovery.ParseStates("intact-intact-noetcd-local intact-off-intact-local-strict nodata-nodata-intact-local")
+	clustertest.Must(t, err)
+	for _, state := range states {
+		s.Scenario(t, state.String(), func(t *testing.T) { recovery.Suite{Cluster: s.Cluster}.Try(t, state) })
+	}
 }
 
 // newSuite creates a cluster with the fixture, on disks that a test can fill.
