@@ -71,9 +71,10 @@ func readJSON(t *testing.T, path string, into any) {
 
 // awaitReplicatedCommit waits for a new commit with a synchronous replica. Both data nodes then have all acknowledged commits.
 func (tr *trial) awaitReplicatedCommit(t *testing.T) {
+	const countSQL = "SELECT count(*) FROM pg_stat_replication WHERE sync_state IN ('sync', 'quorum')"
 	primary := tr.hosts[0].name
 	clustertest.AwaitTrue(t, "a synchronous replica of "+primary, func() bool {
-		return tr.Query(t, primary, "SELECT count(*) FROM pg_stat_replication WHERE sync_state IN ('sync', 'quorum')", "--node", primary) == "1"
+		return tr.Query(t, primary, countSQL, "--node", primary) == "1"
 	})
 	tr.AwaitCommit(t, tr.writer)
 }

@@ -30,7 +30,9 @@ func (l ledger) hasCopy() bool {
 }
 
 // canReadArchive is false for a repository that stayed unreachable, because a recovery need not wait for it.
-func (l ledger) canReadArchive() bool { return l.hasArchive() && (l.Backups != Unreachable || l.reached) }
+func (l ledger) canReadArchive() bool {
+	return l.hasArchive() && (l.Backups != Unreachable || l.reached)
+}
 
 // survives reports whether the recovered cluster must have an acknowledged commit.
 func (l ledger) survives(w testbed.Write) bool {
