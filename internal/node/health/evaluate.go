@@ -49,6 +49,9 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	self := reports[n.Config.Name]
 	s := api.Status{Cluster: n.State.ClusterName, ClusterID: n.State.ClusterID,
 		SeenBy: n.Config.Name, At: time.Now(), Waiting: self.Waiting}
+	if self.OutOfService != "" {
+		s.Waiting = "" // its start will not finish
+	}
 	o := observation{async: w.Settings.Async, maxLag: maxLag(w), paused: w.View.Paused, restoring: w.Restoring, major: w.Major}
 	etcd, err := n.EtcdStatus(ctx)
 	if err == nil && self.OutOfService == "" {

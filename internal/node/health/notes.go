@@ -93,7 +93,7 @@ func lostAddress(name string, own netip.Addr, have []net.Addr, others bool) api.
 			now = append(now, p.Addr().String())
 		}
 	}
-	other := "; if all hosts have new ones: pgha help all-hosts-have-new-addresses"
+	other := "; if all hosts have new ones: pgha help all-hosts-have-new-addresses; on a test copy: pgha help vm-backups"
 	if others {
 		other = ", or pgha reset and join again"
 	}

@@ -77,7 +77,7 @@ func explainOutage(o observation, v verdict) verdict {
 	switch v.outage {
 	case api.CodeNoPrimary, api.CodePrimaryUnreachable:
 		related = slices.Concat(o.dates.unreachable(o.members), o.reported, o.problems.With(api.CodeMaintenance))
-		if o.paused {
+		if o.paused && len(causes) == 0 {
 			related = append(related, v.conditions.With(api.CodePostgresStopped)...)
 		}
 		if reason := failoverBlocker(o); reason != "" && len(causes) == 0 && v.next[0].Action != api.StepWait {

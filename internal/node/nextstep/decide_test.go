@@ -50,7 +50,8 @@ func TestDecide(t *testing.T) {
 		"only the primary's daemon is down": {func(_ *Facts, n1, _ member) { n1.Reachable = false }, "start_host n1"},
 		"a join has stopped": {func(_ *Facts, _, n2 member) { silence(n2); n2.Waiting = "joining" },
 			"start_host n2; run n1 pgha member remove n2"},
-		"the replica is starting": {func(f *Facts, _, n2 member) { losePrimary(f); n2.Postgres = "" }, "start_host n1; wait; repair_host n2"},
+		"the replica is starting": {func(f *Facts, _, n2 member) { losePrimary(f); n2.Postgres = "" },
+			"start_host n1; wait; repair_host n2"},
 		"the replica cannot start": {func(f *Facts, _, n2 member) { losePrimary(f); n2.Postgres, n2.StartFailure = "", "PANIC" },
 			"start_host n1; repair_host n2; run n2 pgha restore --to latest"},
 		"no data, in maintenance": {func(f *Facts, _, n2 member) {

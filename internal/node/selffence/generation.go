@@ -234,6 +234,7 @@ func (m *Monitor) outOfServiceStatus(code api.Code, message string) api.Status {
 	return api.Status{
 		Cluster: m.State.ClusterName, ClusterID: m.State.ClusterID, SeenBy: m.Config.Name, At: time.Now(), Health: api.Unknown,
 		Members: []api.MemberStatus{}, Verdict: message, Problems: []string{message},
+		Promise:    api.Promise{Text: "not known, because this node is out of service"},
 		Conditions: api.Conditions{code.New(message, "").On(m.Config.Name)},
 	}
 }
