@@ -54,7 +54,8 @@ func (m *Manager) CheckConfiguration(ctx context.Context) error {
 		m.accepted = acceptedConfig{stamp, time.Now()}
 	}
 	if errors.As(err, new(rejectedError)) {
-		return fmt.Errorf("%w: correct %s, %s or a file that they include", err, auto, filepath.Base(base))
+		return fmt.Errorf("%w: correct %s, %s or a file that they include; pgha config shows the cluster's own settings",
+			err, auto, filepath.Base(base))
 	}
 	return nil
 }

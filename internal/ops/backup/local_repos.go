@@ -93,8 +93,9 @@ type repoReadiness struct {
 	mu      sync.Mutex
 	retryAt map[string]time.Time // by unready node: earliest time to prepare it
 
-	lastArchived string    // WAL file; used only by reconcileLocalRepos
-	lastProgress time.Time // when lastArchived changed or the backlog was empty
+	lastArchived string            // WAL file; used only by reconcileLocalRepos
+	lastProgress time.Time         // when lastArchived changed or the backlog was empty
+	joinTokens   map[string]string // by node; used only by reconcileLocalRepos
 }
 
 // isReady is true unless this daemon has marked the node unready.
@@ -119,6 +120,19 @@ func (r *repoReadiness) markUnready(name string, until time.Time) {
 		r.retryAt = map[string]time.Time{}
 	}
 	r.retryAt[name] = until
+}
+
+// markReplaced marks each node whose name another host has taken. A quick replacement is never silent for long.
+func (r *repoReadiness) markReplaced(members []cluster.Member) {
+	if r.joinTokens == nil {
+		r.joinTokens = map[string]string{}
+	}
+	for _, member := range members {
+		if token, known := r.joinTokens[member.Name]; known && token != member.TokenID {
+			r.markUnready(member.Name, time.Time{})
+		}
+		r.joinTokens[member.Name] = member.TokenID
+	}
 }
 
 func (r *repoReadiness) canPrepare(name string) bool {
@@ -186,6 +200,7 @@ func (m *Manager) placementJob(ownsGate func() bool) schedule.Job {
 
 // reconcileLocalRepos is one pass of [Manager.RunCopyPlacement]. A new or returning node gets a repository and the WAL that it lacks.
 func (m *Manager) reconcileLocalRepos(ctx context.Context, v storedSettings, rev int64) error {
+	m.readiness.markReplaced(m.n.World().Members)
 	if next := decidePlacement(v, m.n.World(), time.Now()); next != v {
 		for i, name := range next.Disks {
 			if name != v.Disks[i] {

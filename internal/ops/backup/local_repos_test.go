@@ -148,3 +148,13 @@ func TestDecideMissingWAL(t *testing.T) {
 		t.Errorf("without a backup %v are missed", got)
 	}
 }
+
+func TestReplacedHostNeedsNewRepository(t *testing.T) {
+	var r repoReadiness
+	r.markReplaced([]cluster.Member{{Name: "n1"}, {Name: "n2", TokenID: "a"}})
+	r.markReplaced([]cluster.Member{{Name: "n1"}})
+	r.markReplaced([]cluster.Member{{Name: "n1"}, {Name: "n2", TokenID: "b"}})
+	if !r.isReady("n1") || r.isReady("n2") || !r.canPrepare("n2") {
+		t.Errorf("the unready nodes are %v", r.retryAt)
+	}
+}
