@@ -7,6 +7,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/diskuse"
+	"pgha/internal/model/cluster"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/must"
 )
