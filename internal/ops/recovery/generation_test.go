@@ -59,7 +59,7 @@ func wrapNode(t *testing.T, n *node.Node) *testNode {
 
 func loadSelfFence(t *testing.T, n *node.Node) *selffence.Monitor {
 	t.Helper()
-	s := selffence.New(n, selffence.Host{})
+	s := selffence.New(n, selffence.Host{FenceGate: func(string) {}})
 	if err := s.Load(); err != nil {
 		t.Fatal(err)
 	}
