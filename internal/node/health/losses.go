@@ -1,7 +1,6 @@
 package health
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -31,7 +30,10 @@ func lossConditions(o observation, f nextstep.Facts, m api.MemberStatus) (out ap
 
 // remedyFor returns the steps for one member. During an outage, only those for the whole cluster are safe.
 func remedyFor(f nextstep.Facts, m api.MemberStatus) string {
-	return cmp.Or(nextstep.ForMember(f, m).String(), nextstep.Decide(f).String())
+	if steps := nextstep.ForMember(f, m); len(steps) > 0 {
+		return steps.String()
+	}
+	return nextstep.Decide(f).String()
 }
 
 // withReplacement adds the alternative to starting a silent member. With several, each is replaced in its turn.

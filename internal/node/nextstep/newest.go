@@ -111,7 +111,7 @@ func newestRepository(f Facts) (api.MemberStatus, bool) {
 		return api.MemberStatus{}, false
 	}
 	return slices.MaxFunc(nodes, func(a, b api.MemberStatus) int {
-		return cmp.Or(comparePositions(archiveEnd(a), archiveEnd(b)),
+		return cmp.Or(a.Repository.Compare(b.Repository),
 			node.CompareBools(a.DataDir.State != api.DataDirUnmounted, b.DataDir.State != api.DataDirUnmounted),
 			node.CompareBools(isInService(a), isInService(b)))
 	}), true
@@ -123,7 +123,7 @@ func hasMore(archive, holder api.MemberStatus) bool {
 	if isShared || hasData(archive) || walEnd(holder).LSN == 0 {
 		return false
 	}
-	return comparePositions(archiveEnd(archive), walEnd(holder)) > 0 && comparePositions(archiveEnd(archive), archiveEnd(holder)) > 0
+	return comparePositions(archiveEnd(archive), walEnd(holder)) > 0 && archive.Repository.Compare(holder.Repository) > 0
 }
 
 func reachRepository(f Facts) api.NextSteps {
