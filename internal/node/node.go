@@ -17,6 +17,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
 	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgwork"
 	"pgha/systemd"
 )
 
@@ -62,6 +63,7 @@ type Node struct {
 	admitted       map[string]admission // by name; possibly not in the member list yet
 	patroniClients map[[3]string]*patroni.Client
 	trust          config.Trust
+	work           pgwork.Work
 }
 
 // Host holds the callbacks that the daemon provides.

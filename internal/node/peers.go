@@ -66,6 +66,7 @@ func (t retryTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	r.Header["Idempotency-Key"] = nil // enables retries; not sent
 	t.n.addGenerationHeader(r)
+	addProgressHeader(r)
 	return t.Transport.RoundTrip(r)
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 )
 
@@ -27,8 +28,11 @@ type Task[In, Out any] struct {
 	Name string
 	// Method and Path override the API route, for compatibility with version 34696d4. The defaults are POST and [PathTask]
 	// followed by Name.
-	Method, Path  string
-	Timeout       time.Duration // 0 leaves only the caller's deadline
+	Method, Path string
+	Timeout      time.Duration // 0 leaves only the caller's deadline
+	// StallLimit replaces Timeout for work that grows with the data. The progress that any handler reports through package stall
+	// reaches the caller's context, except from version 0.5.0.
+	StallLimit    time.Duration
 	RunsOnWitness bool
 	// Urgent abandons an unresponsive node sooner, because clients, a failover or an operator's next step are waiting.
 	Urgent bool
@@ -76,6 +80,12 @@ func (t Task[In, Out]) RunOn(ctx context.Context, n *Node, m cluster.Member, in 
 		ctx, cancel = context.WithTimeout(ctx, n.TimeoutFor(m.Name, t.Timeout))
 		defer cancel()
 	}
+	if t.StallLimit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = stall.WithLimit(ctx, t.StallLimit)
+		defer cancel()
+		defer func() { err = stall.Explain(ctx, err) }()
+	}
 	if m.Name == n.Config.Name {
 		n.Pacer.MarkActive()
 		if run, ok := n.tasks[t.Name].run.(func(context.Context, In) (Out, error)); ok {
@@ -94,7 +104,7 @@ func (t Task[In, Out]) RunOn(ctx context.Context, n *Node, m cluster.Member, in 
 	callCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() { cancel(n.waitUnresponsive(callCtx, m, timeout)) }()
-	err = n.Peers.callWithRetry(callCtx, m, t.method(), cmp.Or(t.Path, PathTask+t.Name), req, &out)
+	err = n.Peers.callWithRetry(receiveProgress(callCtx), m, t.method(), cmp.Or(t.Path, PathTask+t.Name), req, &out)
 	if cause := context.Cause(callCtx); err != nil && errors.Is(cause, ErrUnresponsive) {
 		err = cause
 	} else if errors.As(err, new(*url.Error)) && ctx.Err() == nil {
@@ -174,7 +184,10 @@ func (n *Node) handleTask(w http.ResponseWriter, r *http.Request, task string, r
 	}
 	// The task may outlast the server's read timeout.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-	result, err := n.dispatchTask(r.Context(), task, req)
+	ctx, stopProgress := sendProgress(w, r)
+	defer stopProgress() // after a panic
+	result, err := n.dispatchTask(ctx, task, req)
+	stopProgress()
 	api.Reply(w, result, err)
 }
 

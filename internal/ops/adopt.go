@@ -233,6 +233,8 @@ func (r *Runner) resume(ctx context.Context, spec Spec, last record, work Unfini
 	go func() {
 		defer close(admitted)
 		defer cancel(nil)
+		ctx, stop := r.limit(ctx, spec, 0)
+		defer stop()
 		e := execution{runner: r, run: run, spec: spec, isResumption: true, isAttached: func() bool { return false }}
 		e.serve(ctx, false, func(api.OperationLine) {})
 	}()

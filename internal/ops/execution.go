@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 )
 
@@ -102,6 +103,7 @@ func (e *execution) sendSteps(isDetached bool, out func(api.OperationLine)) {
 // execute runs the operation, records its end, and returns the last line.
 func (e *execution) execute(ctx context.Context) api.OperationLine {
 	n, run := e.runner.n, e.run
+	run.advance = func() { stall.Advance(ctx) }
 	result, err := e.admitAndRun(ctx)
 	cause := context.Cause(ctx)
 	if e.runner.stopping.Load() && !errors.Is(cause, ErrInterrupted) {
@@ -174,6 +176,7 @@ func newLastLine(result any, err, cause error) api.OperationLine {
 		return api.OperationLine{Done: true, Error: refusal}
 	case errors.Is(cause, ErrInterrupted):
 		err = cause
+	case errors.Is(cause, stall.ErrStalled) && errors.Is(err, cause): // the error has the cause already
 	case cause != nil:
 		err = fmt.Errorf("%w: %w", cause, err)
 	}

@@ -3,6 +3,7 @@ package ops
 import (
 	"context"
 	"encoding/json"
+	"time"
 
 	"pgha/api"
 	"pgha/internal/node"
@@ -38,6 +39,8 @@ type Spec struct {
 	Command func(req json.RawMessage) string
 	// Unfinished, if set, returns the work that is left, or nil. It only reads memory. See [Resumable].
 	Unfinished func(resumePoint json.RawMessage) *Unfinished
+
+	stallLimit time.Duration // see Quick
 }
 
 // Implement returns the Spec that serves op. The optional plan describes the steps of run, or returns the refusal that run

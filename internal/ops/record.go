@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"pgha/api"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
@@ -83,6 +84,8 @@ func decideState(err, cause error) api.OperationState {
 		return api.OperationDone
 	case errors.Is(cause, ErrInterrupted), errors.Is(cause, errTimeout), errors.Is(cause, errRequestGone):
 		return api.OperationCanceled
+	case errors.Is(cause, stall.ErrStalled):
+		return api.OperationFailed
 	case cause != nil, node.IsPeerLost(err), errors.Is(err, ErrNotReady):
 		return api.OperationInterrupted
 	}

@@ -15,8 +15,6 @@ import (
 )
 
 const (
-	// operationTimeout applies if the request has no timeout.
-	operationTimeout = time.Hour
 	// hintDelay is how long an operation runs before its command says that the terminal is not needed.
 	hintDelay = 15 * time.Second
 	// repeatWarningTime is how long a plan mentions that the same command has finished unseen.
@@ -60,12 +58,9 @@ func (r *request) serve() (end api.OperationLine) {
 	}
 	earlier, work := r.findEarlier(ctx)
 	followed := decideAttach(r.OperationRequest, earlier.Operation, work != nil)
-	if r.Timeout <= 0 && followed == "" { // a default must not cancel an operation that was given more time
-		r.Timeout = operationTimeout
-	}
-	if r.Timeout > 0 {
+	if r.Timeout > 0 || followed == "" { // a followed operation has its own limit
 		var stop context.CancelFunc
-		ctx, stop = context.WithTimeoutCause(ctx, r.Timeout, fmt.Errorf("%w within %s", errTimeout, r.Timeout))
+		ctx, stop = r.runner.limit(ctx, r.spec, r.Timeout)
 		defer stop()
 	}
 	switch {

@@ -19,6 +19,7 @@ type Run struct {
 	out         func(api.OperationLine)
 	cancel      context.CancelCauseFunc
 	requestSave func()
+	advance     func() // reports progress to the operation's stall limit
 	steps       transcript
 
 	mu         sync.Mutex
@@ -34,7 +35,7 @@ type Run struct {
 
 // NewRun returns a Run that reports its steps to log and, through out, to the operator.
 func NewRun(kind, actor string, log *slog.Logger, out func(api.OperationLine)) *Run {
-	return &Run{kind: kind, actor: actor, log: log, out: out, requestSave: func() {}}
+	return &Run{kind: kind, actor: actor, log: log, out: out, requestSave: func() {}, advance: func() {}}
 }
 
 // Report sends a step to the operator and the log.
@@ -51,6 +52,9 @@ func (r *Run) Detail(format string, args ...any) {
 
 // Progress sends a line about the current step, with its completed part from 0 to 1 and its remaining time, or 0 if that is unknown.
 func (r *Run) Progress(done float64, remaining time.Duration, line string) {
+	if done > r.snapshot().Progress {
+		r.advance()
+	}
 	r.change(func(rec *record) { rec.Progress, rec.Remaining = done, remaining })
 	r.send(api.OperationLine{Step: line})
 }

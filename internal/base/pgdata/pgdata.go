@@ -18,6 +18,7 @@ type PIDFile struct {
 	ShmKey   int32 // key of the System V segment that all server processes attach
 	ShmID    int   // ID of that segment
 	Stopping bool  // the server was asked to stop
+	Ready    bool  // the server has begun to accept connections
 	contents string
 }
 
@@ -50,6 +51,7 @@ func parsePIDFile(text string) (PIDFile, error) {
 	}
 	f := PIDFile{PID: pid, contents: text}
 	f.Stopping = len(lines) > lineState && strings.TrimSpace(lines[lineState]) == "stopping"
+	f.Ready = len(lines) > lineState && strings.TrimSpace(lines[lineState]) == "ready"
 	// The server adds the later lines during startup.
 	if len(lines) > lineStart {
 		if start, err := strconv.ParseInt(strings.TrimSpace(lines[lineStart]), 10, 64); err == nil {

@@ -12,6 +12,9 @@ type Activity struct {
 	State  byte   // see Stat
 	Bytes  uint64 // read and written, also by exited children; send and recv do not count
 	Sleeps uint64 // voluntary context switches
+
+	Written uint64 // the part of Bytes that was written
+	Fetched uint64 // bytes read from a disk
 }
 
 // ReadActivity returns the Activity of a process.
@@ -25,8 +28,9 @@ func ReadActivity(pid int) (Activity, error) {
 	if err != nil {
 		return a, err
 	}
-	var read, written uint64
-	if _, err := fmt.Sscanf(string(io), "rchar: %d\nwchar: %d", &read, &written); err != nil {
+	var read, calls uint64
+	const format = "rchar: %d\nwchar: %d\nsyscr: %d\nsyscw: %d\nread_bytes: %d"
+	if _, err := fmt.Sscanf(string(io), format, &read, &a.Written, &calls, &calls, &a.Fetched); err != nil {
 		return a, fmt.Errorf("read I/O counters of process %d: %w", pid, err)
 	}
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
@@ -38,7 +42,7 @@ func ReadActivity(pid int) (Activity, error) {
 		return a, fmt.Errorf("read context switches of process %d: %w", pid, err)
 	}
 	stat, err := Read(pid)
-	a.State, a.Bytes = stat.State, read+written
+	a.State, a.Bytes = stat.State, read+a.Written
 	return a, err
 }
 

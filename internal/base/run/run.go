@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"pgha/internal/base/stall"
 )
 
 const (
@@ -63,11 +65,18 @@ type Result struct {
 
 // Capture runs cmd and collects the streams that have no writer yet. It returns them on failure too. The error wraps that of
 // [exec.Cmd.Run] and quotes the first and last lines; the caller names the program.
-func Capture(cmd *exec.Cmd) (Result, error) {
+func Capture(cmd *exec.Cmd) (Result, error) { return capture(cmd, cmd.Run) }
+
+// CaptureWork is like [Capture] for a program whose work grows with the data. It reports the progress to ctx, the command's context.
+func CaptureWork(ctx context.Context, cmd *exec.Cmd) (Result, error) {
+	return capture(cmd, func() error { return stall.RunCommand(ctx, cmd) })
+}
+
+func capture(cmd *exec.Cmd, run func() error) (Result, error) {
 	var stdout, stderr Buffer
 	cmd.Stdout = cmp.Or[io.Writer](cmd.Stdout, &stdout)
 	cmd.Stderr = cmp.Or[io.Writer](cmd.Stderr, &stderr)
-	err := cmd.Run()
+	err := run()
 	out := Result{stdout.String(), stderr.String(), stdout.Truncated}
 	if err == nil {
 		return out, nil

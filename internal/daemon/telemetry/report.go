@@ -99,6 +99,7 @@ func (t *Telemetry) reportDataNode(ctx context.Context, r *api.Report) {
 	r.Damage = t.World().Data[r.Name].DamageText()
 	r.RestartPending = t.parts.Programs.PendingRestarts(ctx)
 	r.Postgres = t.PostgresReport(ctx, t.Config.Address, t.Config.Ports.Patroni)
+	r.Postgres.Work = t.Work(r.Name)
 	r.DataDir = t.parts.Programs.DataDir(ctx)
 	if r.DataDir.State != api.DataDirMissing && r.DataDir.State != api.DataDirUnmounted { // PostgreSQL's message would hide the cause
 		r.Postgres.Failure = t.parts.Databases.NotRunningReason(r.Postgres)

@@ -25,7 +25,7 @@ func (t Tools) Run(ctx context.Context, program string, args ...string) (run.Res
 	cmd := t.Command(ctx, filepath.Join(t.BinDir, program), args...)
 	cmd.Dir = cmp.Or(t.Dir, cmd.Dir)
 	cmd.WaitDelay = time.Minute // a server that the program started may hold the pipes open
-	out, err := run.Capture(cmd)
+	out, err := run.CaptureWork(ctx, cmd)
 	if err != nil {
 		return out, fmt.Errorf("run %s: %w", program, err)
 	}

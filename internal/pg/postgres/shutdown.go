@@ -1,8 +1,6 @@
 package postgres
 
 import (
-	"fmt"
-	"os"
 	"strings"
 	"time"
 
@@ -36,8 +34,7 @@ func WatchShutdown(postmasterPID int) (*Shutdown, error) {
 	}
 	s := &Shutdown{processes: map[int]procstat.Activity{}}
 	for _, pid := range children {
-		title, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // Sample handles a process that has exited
-		if !strings.HasSuffix(strings.TrimRight(string(title), " \x00"), ": logger") {
+		if !strings.HasSuffix(procstat.Title(pid), ": logger") { // Sample handles a process that has exited
 			s.processes[pid] = procstat.Activity{}
 		}
 	}
@@ -66,10 +63,7 @@ func hasEnded(pid int) bool {
 func (s *Shutdown) record(current map[int]procstat.Activity, now time.Duration) (stalled bool) {
 	progressed, busy := len(current) < len(s.processes), false
 	for pid, a := range current {
-		before := s.processes[pid]
-		movedData := a.Bytes >= before.Bytes+pgdata.WALPageSize     // a mere wakeup reads a few bytes too
-		diskAnswered := a.State == 'D' && a.Sleeps != before.Sleeps // fsync moves no bytes
-		progressed = progressed || movedData || diskAnswered
+		progressed = progressed || a.AdvancedSince(s.processes[pid])
 		busy = busy || a.State == 'D' || a.State == 'R'
 	}
 	s.processes = current

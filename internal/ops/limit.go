@@ -1,0 +1,30 @@
+package ops
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+)
+
+const (
+	// defaultStallLimit ends an operation whose step has no shorter limit of its own.
+	defaultStallLimit = time.Hour
+	// QuickStallLimit is the limit of [Quick].
+	QuickStallLimit = 2 * time.Minute
+)
+
+// Quick returns spec with the stall limit of an operation that takes seconds, unless it waits for a checkpoint or a recovery.
+func Quick(spec Spec) Spec {
+	spec.stallLimit = QuickStallLimit
+	return spec
+}
+
+// limit ends an operation at the operator's timeout or, without one, when it stalls. The work of PostgreSQL on any node counts as
+// progress; an operation reports its other progress through package stall.
+func (r *Runner) limit(ctx context.Context, spec Spec, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if timeout > 0 {
+		return context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%w within %s", errTimeout, timeout))
+	}
+	return r.n.WhileWorking(ctx, cmp.Or(spec.stallLimit, defaultStallLimit))
+}

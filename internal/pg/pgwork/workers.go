@@ -1,0 +1,117 @@
+package pgwork
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+
+	"pgha/internal/base/pgdata"
+	"pgha/internal/base/procstat"
+)
+
+// workers are the processes that do one kind of work.
+type workers struct {
+	kind      Kind
+	mainPID   int
+	replayPID int // reads the WAL of a recovery
+	pids      []int
+	mayRest   bool // the processes also exist while there is no such work
+}
+
+// roleCache holds the role of each child of the postmaster, so that a sample reads only the titles of new sessions.
+type roleCache map[int]string
+
+const otherRole = "other"
+
+var (
+	titlePattern = regexp.MustCompile(`^postgres: (?:\S+: )?(?:(checkpointer|startup|walreceiver|logger)(?:$| +(?:recovering|waiting|performing|streaming|idle|restarting)\b))?`)
+	segmentName  = regexp.MustCompile(`^[0-9A-F]{24}$`)
+)
+
+func (c *roleCache) findWorkers(dataDir string, patroniPID int) workers {
+	server, err := pgdata.ReadPIDFile(dataDir)
+	if err != nil {
+		return findTransfer(patroniPID)
+	}
+	pid := max(server.PID, -server.PID)
+	if isServer, _ := pgdata.HasCwd(pid, dataDir); !isServer { // the file has outlived a crash
+		return findTransfer(patroniPID)
+	}
+	if server.PID < 0 { // single-user mode
+		return workers{kind: Recovery, mainPID: pid, replayPID: pid, pids: []int{pid}}
+	}
+	children := c.groupChildren(pid)
+	startup, checkpointer := children["startup"], children["checkpointer"]
+	switch {
+	case server.Stopping:
+		return workers{kind: Shutdown, mainPID: pid, pids: slices.Concat(startup, checkpointer, children[otherRole])}
+	case len(startup) > 0 && (!server.Ready || len(children["walreceiver"]) == 0):
+		pids := slices.Concat(startup, checkpointer)
+		return workers{kind: Recovery, mainPID: pid, replayPID: startup[0], pids: pids, mayRest: server.Ready}
+	}
+	return workers{kind: Checkpoint, mainPID: pid, pids: checkpointer, mayRest: true}
+}
+
+// groupChildren returns the children of a postmaster by role.
+func (c *roleCache) groupChildren(postmasterPID int) map[string][]int {
+	children, _ := procstat.Children(postmasterPID) // it may have exited
+	current, groups := roleCache{}, map[string][]int{}
+	for _, pid := range children {
+		current[pid] = (*c)[pid]
+		if current[pid] == "" {
+			current[pid] = parseRole(procstat.Title(pid))
+		}
+		groups[current[pid]] = append(groups[current[pid]], pid)
+	}
+	*c = current
+	return groups
+}
+
+// parseRole returns "" for a process that has not set its title yet.
+func parseRole(title string) string {
+	match := titlePattern.FindStringSubmatch(title)
+	switch {
+	case match == nil:
+		return ""
+	case match[1] == "":
+		return otherRole
+	}
+	return match[1]
+}
+
+func findTransfer(patroniPID int) workers {
+	if patroniPID == 0 {
+		return workers{}
+	}
+	for _, pid := range procstat.Tree(patroniPID) {
+		if program := filepath.Base(procstat.Title(pid)); program == "pg_basebackup" || program == "pg_rewind" {
+			return workers{kind: Transfer, mainPID: pid, pids: []int{pid}} // its child streams WAL even while the copy hangs
+		}
+	}
+	return workers{}
+}
+
+// openSegment returns the name of the WAL segment that a process has open, or "". A server in single-user mode has no title to tell.
+func openSegment(pid int) (segment string) {
+	if pid == 0 {
+		return ""
+	}
+	_ = procstat.Inspect(pid, func() error { // it may have exited
+		dir := fmt.Sprintf("/proc/%d/fd", pid)
+		descriptors, err := os.ReadDir(dir)
+		for _, descriptor := range descriptors {
+			path, err := os.Readlink(filepath.Join(dir, descriptor.Name()))
+			if os.IsPermission(err) {
+				return err
+			}
+			if name := filepath.Base(path); segmentName.MatchString(name) {
+				segment = name
+				break
+			}
+		}
+		return err
+	})
+	return segment
+}
