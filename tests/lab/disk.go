@@ -100,7 +100,7 @@ func (h *Host) createRootDisk() error {
 
 // addDisk creates and mounts an image. Only this lab sees the mount, which vanishes with it.
 func (h *Host) addDisk(path, point string, bytes int64) error {
-	created, err := newImage(h.besideDir(fmt.Sprintf("%d.img", len(h.disks))), bytes, h.lab.fileSystem)
+	created, err := newImage(h.besideDir(fmt.Sprintf("%d.img", len(h.disks))), bytes, h.lab.fileSystem, h.lab.cloudDisks)
 	if err != nil {
 		return fmt.Errorf("create the disk of %s: %w", path, err)
 	}
@@ -117,7 +117,7 @@ func (h *Host) addDisk(path, point string, bytes int64) error {
 func (h *Host) closeDisks() error {
 	var errs []error
 	for _, d := range h.disks {
-		errs = append(errs, d.loop.Close())
+		errs = append(errs, d.close())
 	}
 	return errors.Join(errs...)
 }

@@ -51,6 +51,10 @@ func (h *Host) PowerOff() error {
 	defer h.power.Unlock()
 	h.frozen = nil
 	losesWrites := h.lab.realDisks && h.Alive()
+	if losesWrites && h.lab.cloudDisks {
+		restore := h.suspendDiskLimits()
+		defer restore()
+	}
 	if err := h.Host.PowerOff(); err != nil || !losesWrites {
 		return err
 	}

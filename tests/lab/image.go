@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/poll"
+	"pgha/tests/lab/clouddisk"
 )
 
 // fileSystem says how to create and mount an image.
@@ -36,11 +37,12 @@ var (
 // frees the device when this process and the lab's mounts are gone.
 type image struct {
 	fileSystem
-	loop *os.File
+	loop  *os.File
+	cloud *clouddisk.Disk // nil without the option CloudDisks
 }
 
 // newImage creates an empty file system without reserved blocks.
-func newImage(path string, bytes int64, kind fileSystem) (*image, error) {
+func newImage(path string, bytes int64, kind fileSystem, cloud bool) (*image, error) {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, err
@@ -54,11 +56,23 @@ func newImage(path string, bytes int64, kind fileSystem) (*image, error) {
 	if out, err := mkfs.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("%s (package %s): %w: %s", mkfs, kind.debianPackage, err, out)
 	}
-	loop, err := attachLoop(file)
+	created := &image{fileSystem: kind}
+	if cloud {
+		created.cloud, created.loop, err = clouddisk.Attach(file)
+	} else {
+		created.loop, err = attachLoop(file)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("attach %s to a loop device (a container needs the machine's /dev): %w", path, err)
 	}
-	return &image{fileSystem: kind, loop: loop}, nil
+	return created, nil
+}
+
+func (i *image) close() error {
+	if i.cloud == nil {
+		return i.loop.Close()
+	}
+	return errors.Join(i.cloud.Close(), i.loop.Close())
 }
 
 func attachLoop(file *os.File) (*os.File, error) {

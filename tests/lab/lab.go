@@ -22,6 +22,7 @@ import (
 	"syscall"
 
 	"pgha/internal/lab/netlab"
+	"pgha/tests/lab/clouddisk"
 )
 
 // Clients names the source of Lab.Dial and Lab.Command traffic, in Cut and Heal and in the hosts' /etc/hosts.
@@ -30,7 +31,10 @@ const Clients = netlab.Clients
 var subnet6 = netip.MustParsePrefix("fd00:123::/64")
 
 // MaybeInit must be called at the start of main or TestMain: see [netlab.RunIfInit].
-func MaybeInit() { netlab.RunIfInit() }
+func MaybeInit() {
+	netlab.RunIfInit()
+	clouddisk.RunIfServer()
+}
 
 // Subnet returns the network of all IPv4 labs.
 func Subnet() netip.Prefix { return netlab.Subnet() }
@@ -49,6 +53,8 @@ type Options struct {
 	// RealDisks gives each host a file system of its own, which loses unsynced writes at PowerOff: see FileSystemEnv. In Dir,
 	// HOST_disk links to it while the lab is open, and HOST_before_power_cut has the logs as they were at the last PowerOff or Close.
 	RealDisks bool
+	// CloudDisks implies RealDisks, and allows Host.LimitDisk. It needs /dev/fuse.
+	CloudDisks bool
 	// OwnClocks allows Host.SetClock and Host.SetTimeZone. A host's changes to /etc, outside /etc/pgha, then end at PowerOff.
 	OwnClocks bool
 }
@@ -83,6 +89,7 @@ type Lab struct {
 
 	ownClocks  bool
 	realDisks  bool
+	cloudDisks bool
 	fileSystem fileSystem
 
 	mu       sync.Mutex
@@ -104,6 +111,7 @@ func New(ctx context.Context, opts Options) (*Lab, error) {
 	if err := killOrphans(ctx); err != nil {
 		return nil, fmt.Errorf("create lab: %w", err)
 	}
+	opts.RealDisks = opts.RealDisks || opts.CloudDisks
 	kind, err := selectFileSystem(opts.RealDisks)
 	if err != nil {
 		return nil, fmt.Errorf("create lab: %w", err)
@@ -118,7 +126,7 @@ func New(ctx context.Context, opts Options) (*Lab, error) {
 	l := &Lab{
 		dir: opts.Dir, log: cmp.Or(opts.Log, slog.New(slog.DiscardHandler)).With("component", "lab"), marker: marker,
 		cuts: map[pair]bool{}, oneWay: map[pair]bool{}, ports: map[uint16]bool{}, isolated: map[string]bool{},
-		ownClocks: opts.OwnClocks, realDisks: opts.RealDisks, fileSystem: kind,
+		ownClocks: opts.OwnClocks, realDisks: opts.RealDisks, cloudDisks: opts.CloudDisks, fileSystem: kind,
 	}
 	l.Lab, err = netlab.New(netOpts)
 	if err != nil {

@@ -11,7 +11,7 @@ var (
 	clusterSuites = []string{
 		"tests/recovery", "tests/operations", "tests/systemd", "tests/faults", "tests/e2e", "tests/ordinary", "tests/backups",
 		"tests/lifetime", "tests/powercut", "tests/major", "tests/sites", "tests/security", "tests/upgrade", "tests/pairs", "tests/core",
-		"tests/drill", "tests/notify", "tests/hostevents", "tests/dbimport",
+		"tests/drill", "tests/notify", "tests/hostevents", "tests/dbimport", "tests/slowdisk",
 	}
 	// sequentialPackages have little concurrent code of their own, or spend their time in etcd or bcrypt. Only make race checks them
 	// for data races.
