@@ -22,6 +22,7 @@ const (
 	CodeClockWrong          Code = "clock_wrong"
 	CodeClockDisputed       Code = "clock_disputed"
 	CodePostgresStopped     Code = "postgres_stopped"
+	CodePostgresBusy        Code = "postgres_busy"
 	CodeDataMissing         Code = "data_missing"
 	CodeDiskUnmounted       Code = "disk_unmounted"
 	CodeEtcdDataLost        Code = "etcd_data_lost"
@@ -59,6 +60,7 @@ const (
 	CodeBackupDamaged       Code = "backup_damaged"
 	CodeDataDamaged         Code = "data_damaged"
 	CodeBackupOverdue       Code = "backup_overdue"
+	CodeBehindSchedule      Code = "behind_schedule"
 	CodeRestoreCheckFailed  Code = "restore_check_failed"
 	CodeRecoveryKeyUnsaved  Code = "recovery_key_unsaved"
 	CodeGenerationReplaced  Code = "generation_replaced"
@@ -234,6 +236,7 @@ var clusterCodes = []CodeInfo{
 	critical(CodeClockWrong, "the node's [clock](runbooks/wrong-clock.md) is more than a minute from the majority's").check("clock-offset"),
 	critical(CodeClockDisputed, "clocks are more than a minute apart, and none has a majority").check("clock-offset"),
 	critical(CodePostgresStopped, "PostgreSQL does not run on the node").restart().alerts("PghaPostgresDown"),
+	note(CodePostgresBusy, "a recovery, a shutdown, a copy, or a checkpoint that a session waits for has taken more than 10 s"),
 	critical(CodeDataMissing, "the node's data directory holds no database, and no copy is under way").alerts("PghaPostgresDown"),
 	critical(CodeDiskUnmounted, "the disk that held the node's data is not mounted").alerts("PghaPostgresDown"),
 	critical(CodeEtcdDataLost, "the data of the node's etcd member is missing or damaged"),
@@ -273,6 +276,7 @@ var clusterCodes = []CodeInfo{
 	critical(CodeBackupDamaged, "a backup (subject) has page checksum errors").check("backup-checksums"),
 	critical(CodeDataDamaged, "a node has [damaged or missing pages](runbooks/damaged-data.md)").check("data"),
 	warning(CodeBackupOverdue, "the last backup is older than 26 hours plus the duration of a full one").alerts("PghaBackupOld"),
+	note(CodeBehindSchedule, "scheduled work (subject) takes longer than its interval"),
 	warning(CodeRestoreCheckFailed, "the last restore check failed").alerts("PghaRestoreCheckFailed"),
 	note(CodeRecoveryKeyUnsaved, "the current recovery key was never shown"),
 	critical(CodeGenerationReplaced, "the cluster was recovered without this node"),
@@ -304,7 +308,7 @@ var nodeCodes = []CodeInfo{
 		or(SeverityCritical).check("read-only").alerts("PghaWritesBlocked"),
 	critical(CodeCommitWait, "a commit has waited 10 seconds for a synchronous replica").check("commit-wait").alerts("PghaWritesBlocked"),
 	warning(CodeReplayStalled, "WAL replay does not advance").check("replay").alerts("PghaReplicaLags"),
-	warning(CodeReplayBehind, "WAL replay is paused, or more than 1 GB behind").restart().alerts("PghaReplicaLags"),
+	warning(CodeReplayBehind, "WAL replay is paused, or so far behind that a failover would be slow").restart().alerts("PghaReplicaLags"),
 	warning(CodeWraparound, "the transaction or multixact ID age exceeds 1 billion; critical above 1.6 billion").
 		or(SeverityCritical).check("wraparound").alerts("PghaWraparound", "PghaWraparoundNear"),
 	critical(CodeConnectionsExhausted, "95% of the connection slots are in use").check("connections").alerts("PghaWritesBlocked"),

@@ -30,7 +30,7 @@ type OperationLine struct {
 type OperationRequest struct {
 	ID      string          `json:"id"`                // any text; used for cancellation
 	Actor   string          `json:"actor"`             // requester, as identified by the CLI
-	Timeout time.Duration   `json:"timeout,omitempty"` // nanoseconds; 0 = the default of an hour
+	Timeout time.Duration   `json:"timeout,omitempty"` // nanoseconds; 0 = until it stalls
 	Request json.RawMessage `json:"request,omitempty"`
 	// DryRun returns the [Plan] as the result and changes nothing.
 	DryRun bool `json:"dry_run,omitempty"`

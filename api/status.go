@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pgha/internal/model/cluster"
+	"pgha/internal/pg/pgwork"
 	"pgha/supervisor/confine"
 )
 
@@ -210,6 +211,8 @@ type MemberStatus struct {
 	DataDir      DataDir        `json:"data_dir,omitzero"`
 	Repository   Repository     `json:"repository,omitzero"`
 	Recovery     RecoverySource `json:"recovery,omitzero"`
+	// Work is that of [PostgresReport].
+	Work pgwork.Work `json:"work,omitzero"`
 }
 
 // DescribeStopped says that the member's PostgreSQL does not run.

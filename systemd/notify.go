@@ -21,6 +21,11 @@ func NotifyReady() error { return Notify(daemon.SdNotifyReady) }
 // NotifyStopping tells the service manager that the daemon is shutting down.
 func NotifyStopping() error { return Notify(daemon.SdNotifyStopping) }
 
+// ExtendTimeout asks the service manager to wait at least this much longer for the daemon's start or stop.
+func ExtendTimeout(d time.Duration) error {
+	return Notify(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", d.Microseconds()))
+}
+
 // NotifyWatchdog sends a watchdog keep-alive to the service manager.
 func NotifyWatchdog() error { return Notify(daemon.SdNotifyWatchdog) }
 

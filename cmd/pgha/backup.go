@@ -20,9 +20,7 @@ import (
 )
 
 func backupCommand() *cli.Command {
-	// Backing up a large database is slow.
-	timeout := &cli.DurationFlag{Name: timeoutFlag.Name, Usage: timeoutFlag.Usage, Value: 7 * 24 * time.Hour, DefaultText: "a week"}
-	flags := []cli.Flag{timeout, yesFlag, jsonFlag, dryRunFlag}
+	flags := []cli.Flag{timeoutFlag, yesFlag, jsonFlag, dryRunFlag}
 	return &cli.Command{
 		Name:  "backup",
 		Usage: "show and manage backups and the point-in-time recovery window",

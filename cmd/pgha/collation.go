@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -35,7 +34,7 @@ func collationCommand() *cli.Command {
 				Description: "Rebuilds one index at a time, then records the new collation versions. After an interruption,\n" +
 					"repeat the command to resume. Duplicate rows are reported, not deleted.",
 				Flags: []cli.Flag{
-					&cli.DurationFlag{Name: "timeout", Value: 30 * 24 * time.Hour, DefaultText: "none",
+					&cli.DurationFlag{Name: "timeout", DefaultText: noTimeout,
 						Usage: "stop after this long; rebuilt indexes are kept"},
 					yesFlag, jsonFlag, dryRunFlag,
 				},

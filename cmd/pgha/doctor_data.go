@@ -4,16 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
 	"pgha/internal/ui/doctor"
 )
-
-// dataTimeout allows for reading and copying many terabytes.
-const dataTimeout = 7 * 24 * time.Hour
 
 // verifyData implements pgha doctor --data.
 func verifyData(c *cli.Context) error {
@@ -23,7 +19,7 @@ func verifyData(c *cli.Context) error {
 	if c.IsSet("node") {
 		return errors.New("--data compares all data nodes: omit --node")
 	}
-	report, raw, err := runOperation(c.Context, api.OpVerifyData, struct{}{}, dataTimeout, stepPrinter(isVerbose(c), newProgress().printf))
+	report, raw, err := runOperation(c.Context, api.OpVerifyData, struct{}{}, 0, stepPrinter(isVerbose(c), newProgress().printf))
 	if err != nil {
 		return err
 	}

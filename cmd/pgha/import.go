@@ -15,7 +15,7 @@ import (
 )
 
 func importCommand() *cli.Command {
-	timeout := &cli.DurationFlag{Name: timeoutFlag.Name, Usage: timeoutFlag.Usage, Value: 7 * 24 * time.Hour, DefaultText: "one week"}
+	timeout := &cli.DurationFlag{Name: timeoutFlag.Name, Usage: timeoutFlag.Usage, DefaultText: noTimeout}
 	flags := func(own ...cli.Flag) []cli.Flag { return append(own, timeout, yesFlag, jsonFlag, dryRunFlag) }
 	database := &cli.StringFlag{Name: "db", Usage: "the `NAME` of the database, if several imports are unfinished"}
 	skipCounts := &cli.BoolFlag{Name: "skip-counts", Usage: "do not compare the copy with the source, for a shorter cutover"}

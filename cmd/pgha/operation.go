@@ -22,8 +22,11 @@ import (
 	"pgha/api"
 )
 
+// noTimeout describes the default of every --timeout.
+const noTimeout = "none, but it ends if it stalls"
+
 var timeoutFlag = &cli.DurationFlag{Name: "timeout", Usage: "cancel the operation after this long, and report the state that it leaves",
-	DefaultText: "one hour"}
+	DefaultText: noTimeout}
 
 // dryRunFlag is shared by the commands that change state.
 var dryRunFlag = &cli.BoolFlag{Name: "dry-run", Usage: "show the plan and change nothing"}
@@ -126,11 +129,11 @@ func newOperationRequest(req any, timeout time.Duration) (api.OperationRequest, 
 	return api.OperationRequest{ID: id.String(), Actor: operatorName(), Timeout: timeout, Request: body, Detach: true}, nil
 }
 
-// planTimeout returns the timeout for planning an operation. Planning a restore scans all WAL in the repository.
+// planTimeout returns the timeout for planning an operation. A restore has none, because its plan scans the archived WAL.
 func planTimeout(kind string) time.Duration {
 	switch kind {
 	case string(api.OpRestore), string(api.OpRestoreBeside), string(api.OpRestoreTable), string(api.OpRestoreDatabase):
-		return time.Hour
+		return 0
 	}
 	return time.Minute
 }
@@ -181,7 +184,7 @@ func confirmAndPerform[In, Out any](c *cli.Context, op api.Op[In, Out], req In) 
 	return performAndShowStatus(c, op, req)
 }
 
-// runOperation runs an operation on the local daemon. A zero timeout selects the default. --json prints the raw result, because a
+// runOperation runs an operation on the local daemon. A zero timeout means none. --json prints the raw result, because a
 // daemon of another version may return other fields.
 func runOperation[In, Out any](
 	ctx context.Context, op api.Op[In, Out], req In, timeout time.Duration, onStep func(api.OperationLine),

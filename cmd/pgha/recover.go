@@ -1,12 +1,10 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -58,8 +56,7 @@ func recoverDataCommand() *cli.Command {
 			"copies the former primary. Without an intact copy it changes nothing, and shows how to restore from a backup.",
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "discard", Usage: "delete a damaged copy instead of moving it aside"},
-			&cli.DurationFlag{Name: "timeout", Value: dataTimeout, DefaultText: "a week", Usage: timeoutFlag.Usage},
-			yesFlag, jsonFlag, dryRunFlag,
+			timeoutFlag, yesFlag, jsonFlag, dryRunFlag,
 		},
 		Action: func(c *cli.Context) error {
 			return confirmAndPerform(c, api.OpRecoverData, api.RepairRequest{Discard: c.Bool("discard")})
@@ -108,9 +105,7 @@ func runRecovery(c *cli.Context, op api.Op[api.RecoverRequest, api.RecoverResult
 		defer cleanup()
 		req.File = staged
 	}
-	ctx, cancel := context.WithTimeout(c.Context, 5*time.Minute)
-	defer cancel()
-	plan, err := api.NewLocal(paths).PlanRecovery(ctx, req)
+	plan, err := api.NewLocal(paths).PlanRecovery(c.Context, req)
 	if errors.Is(err, api.ErrNotRunning) {
 		return errors.New("pgha is not running on this host: start it first (systemctl start pgha); " +
 			"the recovery works while the daemon waits for quorum")

@@ -18,7 +18,7 @@ import (
 )
 
 // restoreTimeoutFlag replaces timeoutFlag for operations that copy a whole database.
-var restoreTimeoutFlag = &cli.DurationFlag{Name: "timeout", Value: 7 * 24 * time.Hour, DefaultText: "a week",
+var restoreTimeoutFlag = &cli.DurationFlag{Name: "timeout", DefaultText: noTimeout,
 	Usage: "cancel after this long and delete the partial copy"}
 
 // discardFlag is for hosts without free space for a second copy.

@@ -12,7 +12,7 @@ import (
 )
 
 // shortTimeoutFlag bounds a short operation.
-var shortTimeoutFlag = &cli.DurationFlag{Name: "timeout", Value: 2 * time.Minute,
+var shortTimeoutFlag = &cli.DurationFlag{Name: "timeout", DefaultText: noTimeout,
 	Usage: "give up after this long; a change that has begun may still take effect"}
 
 func switchoverCommand() *cli.Command {

@@ -56,8 +56,7 @@ func runUp(c *cli.Context, s *setup.Setup) error {
 		return r, err
 	}
 	o.EnableBackups = func(ctx context.Context, req api.BackupOnRequest) error {
-		const timeout = 7 * 24 * time.Hour // the default of pgha backup on
-		_, _, err := runOperation(ctx, api.OpBackupOn, req, timeout, stepPrinter(isVerbose(c), s.Progress))
+		_, _, err := runOperation(ctx, api.OpBackupOn, req, 0, stepPrinter(isVerbose(c), s.Progress))
 		return err
 	}
 	err := s.Up(c.Context, o)

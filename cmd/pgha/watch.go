@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -13,9 +12,6 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/ui/watch"
 )
-
-// watchOperationTimeout replaces --timeout for operations started from pgha watch.
-const watchOperationTimeout = 2 * time.Minute
 
 func watchCommand() *cli.Command {
 	return &cli.Command{
@@ -47,7 +43,7 @@ func watchCluster(c *cli.Context) error {
 		},
 		Operate: func(ctx context.Context, kind string, request any, step func(string)) error {
 			printf := func(format string, args ...any) { step(fmt.Sprintf(format, args...)) }
-			_, _, err := runOperation(ctx, api.Op[any, any](kind), request, watchOperationTimeout, stepPrinter(isVerbose(c), printf))
+			_, _, err := runOperation(ctx, api.Op[any, any](kind), request, 0, stepPrinter(isVerbose(c), printf))
 			return err
 		},
 	}

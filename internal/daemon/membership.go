@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"pgha/internal/model/cluster"
@@ -19,10 +18,7 @@ func (d *Daemon) memberHost() member.Host {
 		Admit:      func() { d.firewall.Reconcile(context.Background()) },
 		BeginLeave: d.holds.BlockStarts, AbortLeave: d.holds.UnblockStarts, IsLeaving: d.holds.StartsBlocked,
 		StopPostgres: func(ctx context.Context) error {
-			if err := d.programs.Patroni.Stop(ctx); err != nil {
-				return fmt.Errorf("stop PostgreSQL: %w", err)
-			}
-			if err := d.programs.StopPostgres(ctx); err != nil {
+			if err := d.programs.StopDatabase(ctx); err != nil {
 				return err
 			}
 			d.programs.WaitGateClosed(ctx)

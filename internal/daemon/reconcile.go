@@ -44,16 +44,18 @@ func (d *Daemon) markReconciled() {
 	d.lastProgress = d.lastReconcile
 }
 
+// markProgress keeps the watchdog pings going.
+func (d *Daemon) markProgress() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.lastProgress = time.Now()
+}
+
 // beginLongStep keeps the watchdog pings going during a step that is known to be slow, such as deleting terabytes, until end is called.
 func (d *Daemon) beginLongStep() (end func()) {
 	ctx, end := context.WithCancel(context.Background())
-	markProgress := func() {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		d.lastProgress = time.Now()
-	}
 	go func() {
-		for markProgress(); poll.Sleep(ctx, reconcileStallTimeout/4); markProgress() {
+		for d.markProgress(); poll.Sleep(ctx, reconcileStallTimeout/4); d.markProgress() {
 		}
 	}()
 	return end

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"pgha/api"
+	"pgha/internal/base/stall"
 	"pgha/internal/daemon/gatekeeper"
 	"pgha/internal/daemon/nextstart"
 	"pgha/internal/model/cluster"
@@ -148,7 +149,7 @@ func (d *Daemon) stop(requested bool, reason systemd.StopReason) error {
 		}
 		d.Event(api.EventRestart, d.Config.Name, api.ActorPgha, "the node stops, PostgreSQL with it: %s", reason)
 		d.holds.BlockStarts()
-		ctx, cancel := context.WithTimeout(context.Background(), stopProcessesTimeout)
+		ctx, cancel := stall.WithLimit(d.extendStop(context.Background()), stopProcessesLimit)
 		defer cancel()
 		err = errors.Join(d.programs.Stop(ctx), d.heartbeat.Stop(ctx))
 	}

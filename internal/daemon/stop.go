@@ -3,23 +3,33 @@ package daemon
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/stall"
 	"pgha/internal/ops"
 	"pgha/internal/ops/switchover"
 	"pgha/systemd"
 )
 
-// Timeouts for the phases of a stop, so that a host shutdown is not delayed for long. The unit's TimeoutStopSec covers their sum.
+// Stall limits of the phases of a stop. The unit's TimeoutStopSec covers their sum, and stopExtension renews it with each progress.
 const (
-	// stopCheckpointTimeout bounds the checkpoint that runs while clients can still write. Any remaining pages are flushed while
-	// writes are blocked.
-	stopCheckpointTimeout = time.Minute
-	stopSwitchoverTimeout = 30 * time.Second
-	stopProcessesTimeout  = 2 * time.Minute
+	// stopCheckpointLimit applies to the checkpoint that runs while clients can still write.
+	stopCheckpointLimit = time.Minute
+	stopSwitchoverLimit = 30 * time.Second
+	stopProcessesLimit  = 2 * time.Minute
+	stopExtension       = 4 * time.Minute
 )
+
+// extendStop returns a context whose progress keeps systemd from killing the daemon during a long checkpoint or shutdown.
+func (d *Daemon) extendStop(ctx context.Context) context.Context {
+	return stall.OnProgress(ctx, func() {
+		d.markProgress()
+		if err := systemd.ExtendTimeout(stopExtension); err != nil {
+			d.Log.Warn("cannot notify systemd", "err", err)
+		}
+	})
+}
 
 // decideStop returns the node to switch over to before a stop, if any. reason is set if this node is the primary and cannot switch over.
 func decideStop(self string, o switchover.Observation) (target, reason string) {
@@ -50,7 +60,8 @@ func (d *Daemon) switchOverBeforeStop(ctx context.Context, reason systemd.StopRe
 	if d.keeper == nil || reason == systemd.RestartUnit || d.holds.StartsBlocked() || !d.keeper.Status().Self {
 		return
 	}
-	err := stepDown(ctx, d.databases.Checkpoint, func(ctx context.Context) error {
+	err := stepDown(d.extendStop(ctx), d.databases.Checkpoint, func(ctx context.Context) error {
+		defer d.WatchWork(ctx)()
 		o, _, err := switchover.Observe(ctx, d.Node)
 		if err != nil {
 			return err
@@ -73,12 +84,8 @@ func (d *Daemon) switchOverBeforeStop(ctx context.Context, reason systemd.StopRe
 	}
 }
 
-// stepDown runs a checkpoint and then the switchover, each with its own timeout.
+// stepDown runs a checkpoint and then the switchover, each with its own stall limit.
 func stepDown(ctx context.Context, checkpoint, switchOver func(context.Context) error) error {
-	checkpointCtx, cancel := context.WithTimeout(ctx, stopCheckpointTimeout)
-	_ = checkpoint(checkpointCtx) // even a partial checkpoint shortens the next
-	cancel()
-	ctx, cancel = context.WithTimeoutCause(ctx, stopSwitchoverTimeout, fmt.Errorf("not within %s", stopSwitchoverTimeout))
-	defer cancel()
-	return switchOver(ctx)
+	_ = stall.Run(ctx, stopCheckpointLimit, checkpoint) // even a partial checkpoint shortens the next
+	return stall.Run(ctx, stopSwitchoverLimit, switchOver)
 }

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -10,6 +11,8 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/switchover"
 	"pgha/systemd"
@@ -49,24 +52,34 @@ func TestDecideStop(t *testing.T) {
 	}
 }
 
-// A slow checkpoint does not reduce the time for the switchover.
-func TestStepDown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		slow := func(ctx context.Context) error {
-			<-ctx.Done()
-			return ctx.Err()
+func TestStepDownEndsOnlyStuckWork(t *testing.T) {
+	stuck := func(ctx context.Context) error {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	slow := func(ctx context.Context) error {
+		for start := time.Now(); time.Since(start) < time.Hour && poll.Sleep(ctx, 10*time.Second); {
+			stall.Advance(ctx)
 		}
-		start, remaining := time.Now(), time.Duration(0)
-		err := stepDown(t.Context(), slow, func(ctx context.Context) error {
-			deadline, _ := ctx.Deadline()
-			remaining = time.Until(deadline)
-			return slow(ctx)
+		return ctx.Err()
+	}
+	for name, c := range map[string]struct {
+		checkpoint, switchOver func(context.Context) error
+		takes                  time.Duration
+		err                    error
+	}{
+		"slow":             {slow, slow, 2 * time.Hour, nil},
+		"stuck checkpoint": {stuck, slow, stopCheckpointLimit + time.Hour, nil},
+		"stuck":            {stuck, stuck, stopCheckpointLimit + stopSwitchoverLimit, stall.ErrStalled},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			err := stepDown(t.Context(), c.checkpoint, c.switchOver)
+			if took := time.Since(start); !errors.Is(err, c.err) || took != c.takes {
+				t.Errorf("%s: ended after %s: %v", name, took, err)
+			}
 		})
-		if took := time.Since(start); err == nil || remaining != stopSwitchoverTimeout ||
-			took != stopCheckpointTimeout+stopSwitchoverTimeout {
-			t.Errorf("the hand-over had %s, all has taken %s: %v", remaining, took, err)
-		}
-	})
+	}
 }
 
 // systemd must not kill a daemon that is still stopping PostgreSQL.
@@ -80,7 +93,7 @@ func TestStopFitsUnitTimeout(t *testing.T) {
 		t.Fatal(err)
 	}
 	if limit, worstCase :=
-		time.Duration(seconds)*time.Second, stopCheckpointTimeout+stopSwitchoverTimeout+stopProcessesTimeout; limit <= worstCase {
+		min(time.Duration(seconds)*time.Second, stopExtension), stopCheckpointLimit+stopSwitchoverLimit+stopProcessesLimit; limit <= worstCase {
 		t.Errorf("the unit gives a stop %s, which may take %s and etcd's end", limit, worstCase)
 	}
 }

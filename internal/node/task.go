@@ -42,6 +42,9 @@ type Task[In, Out any] struct {
 const (
 	unresponsiveTimeout       = 30 * time.Second
 	urgentUnresponsiveTimeout = 10 * time.Second
+	// workUnresponsiveTimeout applies once a task has run for longTask, so that a pause of a minute does not cost hours of work.
+	workUnresponsiveTimeout = 90 * time.Second
+	longTask                = 5 * time.Minute
 )
 
 // None is an empty request or response.
@@ -97,13 +100,9 @@ func (t Task[In, Out]) RunOn(ctx context.Context, n *Node, m cluster.Member, in 
 	if t.method() != http.MethodGet {
 		req = in
 	}
-	timeout := unresponsiveTimeout
-	if t.Urgent {
-		timeout = urgentUnresponsiveTimeout
-	}
 	callCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	go func() { cancel(n.waitUnresponsive(callCtx, m, timeout)) }()
+	go func() { cancel(n.waitUnresponsive(callCtx, m, t.Urgent)) }()
 	err = n.Peers.callWithRetry(receiveProgress(callCtx), m, t.method(), cmp.Or(t.Path, PathTask+t.Name), req, &out)
 	if cause := context.Cause(callCtx); err != nil && errors.Is(cause, ErrUnresponsive) {
 		err = cause
@@ -130,12 +129,24 @@ func IsPeerLost(err error) bool {
 		err != nil && strings.Contains(err.Error(), ErrDaemonStopping.Error())
 }
 
-// waitUnresponsive returns when m has not responded for timeout, or when ctx is done.
-func (n *Node) waitUnresponsive(ctx context.Context, m cluster.Member, timeout time.Duration) error {
-	for lastSeen := time.Now(); poll.Sleep(ctx, timeout/10); {
+// decideSilenceLimit returns how long the node of a task that has run for some time may be unresponsive.
+func decideSilenceLimit(isUrgent bool, ranFor time.Duration) time.Duration {
+	switch {
+	case isUrgent:
+		return urgentUnresponsiveTimeout
+	case ranFor >= longTask:
+		return workUnresponsiveTimeout
+	}
+	return unresponsiveTimeout
+}
+
+// waitUnresponsive returns when m has not responded for too long, or when ctx is done.
+func (n *Node) waitUnresponsive(ctx context.Context, m cluster.Member, isUrgent bool) error {
+	start := time.Now()
+	for lastSeen := start; poll.Sleep(ctx, decideSilenceLimit(isUrgent, 0)/10); {
 		if _, err := n.FetchReport(ctx, m); err == nil {
 			lastSeen = time.Now()
-		} else if time.Since(lastSeen) > timeout {
+		} else if time.Since(lastSeen) > decideSilenceLimit(isUrgent, lastSeen.Sub(start)) {
 			return fmt.Errorf("%s %w", m.Name, ErrUnresponsive)
 		}
 	}

@@ -29,8 +29,13 @@ func (n *Node) Work(name string) pgwork.Work {
 // WatchWork reports the [Node.Work] of the named nodes, or else of all data nodes, as the progress of ctx until stop is called.
 // A limit that relies on it must be at least 30 s.
 func (n *Node) WatchWork(ctx context.Context, names ...string) (stop func()) {
+	return stall.Watch(ctx, n.WorkProbe(names...))
+}
+
+// WorkProbe returns the probe of [Node.WatchWork].
+func (n *Node) WorkProbe(names ...string) stall.Probe {
 	probes := map[string]stall.Probe{}
-	return stall.Watch(ctx, func(ctx context.Context) (advanced bool) {
+	return func(ctx context.Context) (advanced bool) {
 		watched := names
 		if len(watched) == 0 {
 			watched = n.DataNodes()
@@ -42,7 +47,7 @@ func (n *Node) WatchWork(ctx context.Context, names ...string) (stop func()) {
 			advanced = probes[name](ctx) || advanced
 		}
 		return advanced
-	})
+	}
 }
 
 // WhileWorking is [stall.WithLimit] with [Node.WatchWork]. It replaces a timeout in a wait for PostgreSQL.

@@ -11,12 +11,19 @@ const (
 	// defaultStallLimit ends an operation whose step has no shorter limit of its own.
 	defaultStallLimit = time.Hour
 	// QuickStallLimit is the limit of [Quick].
-	QuickStallLimit = 2 * time.Minute
+	QuickStallLimit   = 2 * time.Minute
+	patientStallLimit = 24 * time.Hour
 )
 
 // Quick returns spec with the stall limit of an operation that takes seconds, unless it waits for a checkpoint or a recovery.
 func Quick(spec Spec) Spec {
 	spec.stallLimit = QuickStallLimit
+	return spec
+}
+
+// Patient returns spec with the stall limit of an operation in which one SQL statement can run for hours and show no progress.
+func Patient(spec Spec) Spec {
+	spec.stallLimit = patientStallLimit
 	return spec
 }
 

@@ -40,7 +40,7 @@ type Spec struct {
 	// Unfinished, if set, returns the work that is left, or nil. It only reads memory. See [Resumable].
 	Unfinished func(resumePoint json.RawMessage) *Unfinished
 
-	stallLimit time.Duration // see Quick
+	stallLimit time.Duration // see Quick and Patient
 }
 
 // Implement returns the Spec that serves op. The optional plan describes the steps of run, or returns the refusal that run

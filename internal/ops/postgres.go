@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"sync"
 
+	"pgha/internal/base/stall"
 	"pgha/internal/node/programs"
 	"pgha/supervisor"
 )
@@ -79,7 +80,7 @@ func (d *Downtime) StopInBackground(ctx context.Context, done func(error)) {
 	}
 	go func() {
 		defer d.Stopping.Unlock()
-		ctx, cancel := context.WithTimeout(ctx, HaltTimeout)
+		ctx, cancel := stall.WithLimit(ctx, HaltTimeout)
 		defer cancel()
 		done(d.Postgres.StopDatabase(ctx))
 	}()

@@ -47,6 +47,21 @@ func Changes[T comparable](position func(context.Context) (T, error)) Probe {
 	}
 }
 
+// Backlog follows work that can also grow, such as the lag of a replica. The zero value is ready for use.
+type Backlog struct {
+	lowest  int64
+	isKnown bool
+}
+
+// Observe reports a new minimum to ctx as progress. Work that only keeps pace would never end.
+func (b *Backlog) Observe(ctx context.Context, size int64) {
+	if b.isKnown && size >= b.lowest {
+		return
+	}
+	b.lowest, b.isKnown = size, true
+	Advance(ctx)
+}
+
 // Process returns a probe for the reads, writes and syncs of a process and its descendants. It does not suit a whole PostgreSQL
 // server, which always has some process that works.
 func Process(pid int) Probe {

@@ -8,6 +8,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/schedule"
+	"pgha/internal/base/stall"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
 	"pgha/internal/ops"
@@ -24,9 +25,7 @@ func (m *Manager) Feature(n *node.Node, local *programs.Manager, postgres pgdata
 		},
 		Tasks: func() {
 			switchover.CheckpointTask.Register(n, node.Action(func(ctx context.Context) error {
-				ctx, cancel := context.WithTimeout(ctx, switchover.CheckpointTimeout)
-				defer cancel()
-				return m.Checkpoint(ctx)
+				return stall.Run(ctx, switchover.CheckpointTimeout, m.Checkpoint)
 			}))
 		},
 		DataJobs: []schedule.Job{

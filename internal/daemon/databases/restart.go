@@ -7,16 +7,18 @@ import (
 	"strings"
 	"time"
 
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgwork"
 )
 
-// restartTimeout bounds a restart of PostgreSQL, including WAL recovery.
-const restartTimeout = 30 * time.Minute
+// restartStallLimit applies to a restart of PostgreSQL, including WAL recovery.
+const restartStallLimit = 30 * time.Minute
 
 // Restart restarts PostgreSQL through the local Patroni and waits for it, even if ctx is canceled.
 func (m *Manager) Restart(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), restartTimeout)
+	ctx, cancel := m.n.WhileWorking(context.WithoutCancel(ctx), restartStallLimit, m.n.Config.Name)
 	defer cancel()
 	err := m.n.PatroniAt(m.n.World(), m.n.Config.Address, m.n.Config.Ports.Patroni).Restart(ctx, false)
 	var status *patroni.StatusError
@@ -26,16 +28,17 @@ func (m *Manager) Restart(ctx context.Context) error {
 			err = cluster.Errorf(cluster.CodeUnavailable, "PostgreSQL does not start: %s", reason)
 		}
 	}
-	return err
+	return stall.Explain(ctx, err)
 }
 
-// Checkpoint runs CHECKPOINT on the local PostgreSQL.
+// Checkpoint runs CHECKPOINT on the local PostgreSQL, and reports its progress to ctx.
 func (m *Manager) Checkpoint(ctx context.Context) error {
 	c, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return fmt.Errorf("connect to PostgreSQL: %w", err)
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	defer stall.Watch(ctx, pgwork.Probe(m.n.Config.Postgres.DataDir))()
 	if _, err := c.Exec(ctx, "CHECKPOINT"); err != nil {
 		return fmt.Errorf("write a checkpoint: %w", err)
 	}

@@ -15,7 +15,7 @@ import (
 const (
 	// closingPeriod is the last part of a window, in which no node starts.
 	closingPeriod = 15 * time.Minute
-	// waitLimit bounds the wait between two steps, which includes a host's reboot.
+	// waitLimit bounds the wait between two steps, which includes a host's reboot. See also extendJob.
 	waitLimit = 20 * time.Minute
 )
 

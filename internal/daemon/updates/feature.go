@@ -15,7 +15,7 @@ func (m *Manager) Feature(runner *ops.Runner) ops.Feature {
 			m.implementChange(api.OpUpdatesAck, "Acknowledge", "The condition ends, and new runs may start.", acknowledgeRun),
 		},
 		Tasks:    m.registerTasks,
-		DataJobs: []schedule.Job{m.advanceJob(runner)},
+		DataJobs: []schedule.Job{m.advanceJob(runner), m.extendJob()},
 		Keys:     []string{KeyRun},
 		Load:     m.LoadState,
 	}

@@ -150,7 +150,7 @@ func (m *Manager) advance(ctx context.Context, runner *ops.Runner) error {
 		return nil, cmp.Or(stored, err)
 	}
 	// The runner logs a failure. If the lock is taken, the state stays the same and the next tick decides again.
-	req := api.OperationRequest{ID: KeyRun, Actor: api.ActorPgha, Timeout: programs.PackagesTimeout}
+	req := api.OperationRequest{ID: KeyRun, Actor: api.ActorPgha}
 	runner.Do(ctx, spec, req, func(api.OperationLine) {})
 	return nil
 }
@@ -170,9 +170,20 @@ func (m *Manager) perform(ctx context.Context, op *ops.Run, r api.UpdateRun, act
 	case actionRestart:
 		err = restart.ApplyPending(ctx, m.n, op, member.Name)
 	case actionReboot:
+		m.shortenShutdown(ctx, op, member)
 		_, err = rebootTask.RunOn(ctx, m.n, member, rebootRequest{BootID: r.BootID})
 	}
 	return installed, err
+}
+
+// shortenShutdown writes a node's dirty pages before its reboot, which systemd forces after 30 minutes.
+func (m *Manager) shortenShutdown(ctx context.Context, op *ops.Run, member cluster.Member) {
+	if member.Role != cluster.RoleData {
+		return
+	}
+	if _, err := switchover.CheckpointTask.RunOn(ctx, m.n, member, node.None{}); err != nil {
+		op.Report("%s: continuing without a checkpoint: %v", member.Name, err)
+	}
 }
 
 // storeOutcome records an action's result, also if the run was canceled during the action.

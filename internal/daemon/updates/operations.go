@@ -46,6 +46,7 @@ func (m *Manager) planReboot(ctx context.Context, _ *node.Node, _ struct{}) (api
 		p.Steps = append(p.Steps, name+" reboots; the next host waits until the cluster is healthy.")
 	}
 	p.Steps = append(p.Steps, r.Nodes[last]+" switches the primary over, and reboots.")
+	p.Steps = append(p.Steps, "Each data node writes a checkpoint first, however long that takes, so that its shutdown fits systemd's deadline.")
 	p.Steps = append(p.Steps, switchover.DescribeEndedWork(ctx, m.n, m.n.DataNodes()...)...)
 	return p, nil
 }
@@ -84,7 +85,7 @@ func (m *Manager) implementChange(
 		}
 		return api.Plan{Title: verb + " the " + r.String(), Steps: []string{effect}}, err
 	}
-	return ops.Implement(name, ops.DataNode, plan, func(ctx context.Context, _ *node.Node, op *ops.Run, _ struct{}) (api.UpdateRun, error) {
+	run := func(ctx context.Context, _ *node.Node, op *ops.Run, _ struct{}) (api.UpdateRun, error) {
 		for { // the primary may store a step meanwhile
 			r, rev, err := m.state.Fetch(ctx)
 			if err != nil {
@@ -97,5 +98,6 @@ func (m *Manager) implementChange(
 				return r, err
 			}
 		}
-	})
+	}
+	return ops.Quick(ops.Implement(name, ops.DataNode, plan, run))
 }

@@ -17,13 +17,14 @@ import (
 	"time"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 )
 
-// adoptTimeout bounds each step of an adoption.
-const adoptTimeout = 5 * time.Minute
+// adoptStallLimit applies to each step of an adoption.
+const adoptStallLimit = 5 * time.Minute
 
 // adoptedHeader starts the postgresql.conf that an adoption writes.
 const adoptedHeader = "# Taken over by pgha from "
@@ -205,7 +206,7 @@ func isFile(path string) bool {
 // PlanAdoption inspects an existing PostgreSQL, without changing it, using the binaries that will run it. It returns PostgreSQL's
 // own error if the server would not start, and adds notes on everything that would be lost.
 func PlanAdoption(ctx context.Context, binDir, dir string) (*Adoption, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, adoptTimeout, fmt.Errorf("PostgreSQL has not answered within %s", adoptTimeout))
+	ctx, cancel := stall.WithLimit(ctx, adoptStallLimit)
 	defer cancel()
 	info, err := CheckAdoptable(dir)
 	if err != nil {
@@ -380,7 +381,7 @@ func joinFirstColumn(rows [][]string) string {
 // apply prepares the data directory for Patroni: it creates pgha's roles and moves the settings into the directory. Replaced
 // files are backed up.
 func (a *Adoption) apply(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, adoptTimeout, fmt.Errorf("PostgreSQL has not answered within %s", adoptTimeout))
+	ctx, cancel := stall.WithLimit(ctx, adoptStallLimit)
 	defer cancel()
 	if err := a.keepOriginals(); err != nil {
 		return err

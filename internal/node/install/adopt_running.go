@@ -13,6 +13,7 @@ import (
 
 	"pgha/internal/base/pgsession"
 	"pgha/internal/base/run"
+	"pgha/internal/base/stall"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 	"pgha/supervisor"
@@ -21,7 +22,7 @@ import (
 // PreviewAdoption returns the notes of [PlanAdoption] for a server that is still running, and names the open sessions that could not
 // log in again. It only reads catalogs. If the server refuses the login, the notes say that they are incomplete.
 func PreviewAdoption(ctx context.Context, binDir, dir string, to Destination) ([]string, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, adoptTimeout, fmt.Errorf("PostgreSQL has not answered within %s", adoptTimeout))
+	ctx, cancel := stall.WithLimit(ctx, adoptStallLimit)
 	defer cancel()
 	info, err := PrecheckAdoptable(dir)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"pgha/internal/gate"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
+	"pgha/internal/pg/pgwork"
 )
 
 // Decide returns the alternatives for the next step. There are none if a primary serves and no member or copy is missing.
@@ -115,6 +116,9 @@ func regainPrimary(f Facts) api.NextSteps {
 	loss := node.AnalyzeLoss(f.Commits, f.Members)
 	best, _ := loss.Best()
 	isComplete := best.Unfit("") == "" && loss.Loss(best.Name) == gate.LossNone
+	recovering := f.membersWhere(func(m api.MemberStatus) bool {
+		return isInService(m) && m.IsWorking(pgwork.Recovery) && (!isComplete || m.Name == best.Name) && !m.Remote && !failsToStart(m)
+	})
 	switch {
 	case f.Sites.SealedBy != "":
 		return afterSeal(f)
@@ -122,6 +126,8 @@ func regainPrimary(f Facts) api.NextSteps {
 		step := run(f.commandNode(), "pgha resume")
 		step.Text = "automatic failover is paused, so no replica is promoted: pgha resume"
 		return api.NextSteps{step}
+	case len(recovering) > 0: // a restart would begin its recovery again, and what it has is known only at the end
+		return append(wait("wait until "+recovering[0].Name+" has replayed its WAL"), rescue(f)...)
 	case f.FailoverBlocker == "" && f.SilentPrimary != "":
 		const format = "bring back %s; if another node's pgha status still shows it, fix the link between it and this node"
 		start := api.NextStep{Action: api.StepStartHost, Node: f.SilentPrimary, Text: fmt.Sprintf(format, f.SilentPrimary)}

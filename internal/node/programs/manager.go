@@ -229,6 +229,7 @@ func (m *Manager) Stop(ctx context.Context) error {
 	if m == nil {
 		return nil
 	}
+	defer m.watchShutdown(ctx)()
 	err := errors.Join(stopChild(ctx, m.Patroni), m.StopPostgres(ctx))
 	m.WaitGateClosed(ctx)
 	return errors.Join(err, m.HAProxy.Stop(ctx), m.stopPooler(ctx))

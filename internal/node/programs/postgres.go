@@ -7,8 +7,13 @@ import (
 	"strings"
 	"time"
 
+	"pgha/internal/base/stall"
 	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgwork"
 )
+
+// stopStallLimit ends the wait for a shutdown that makes no progress. The shutdown itself continues.
+const stopStallLimit = time.Minute
 
 // StopPostgres stops a PostgreSQL that a paused or killed Patroni left running.
 func (m *Manager) StopPostgres(ctx context.Context) error {
@@ -17,8 +22,17 @@ func (m *Manager) StopPostgres(ctx context.Context) error {
 		return nil // no data directory, or no server running
 	}
 	m.n.Log.Warn("PostgreSQL still runs after Patroni has stopped; stopping it", "pid", info.PID)
-	return m.runAsPostgres(ctx, filepath.Join(m.n.Config.Postgres.BinDir, "pg_ctl"),
-		"stop", "-D", m.n.Config.Postgres.DataDir, "-m", "fast", "-t", "60", "-s")
+	return stall.Run(ctx, stopStallLimit, func(ctx context.Context) error {
+		defer m.watchShutdown(ctx)()
+		const year = "31536000" // pg_ctl has no value for an unlimited wait
+		return m.runAsPostgres(ctx, filepath.Join(m.n.Config.Postgres.BinDir, "pg_ctl"),
+			"stop", "-D", m.n.Config.Postgres.DataDir, "-m", "fast", "-t", year, "-s")
+	})
+}
+
+// watchShutdown reports the progress of PostgreSQL to ctx. It also works after the daemon's jobs have ended.
+func (m *Manager) watchShutdown(ctx context.Context) (stop func()) {
+	return stall.Watch(ctx, pgwork.Probe(m.n.Config.Postgres.DataDir))
 }
 
 // runAsPostgres runs a program as PostgreSQL's operating system user.

@@ -12,14 +12,15 @@ import (
 	"pgha/internal/base/diskuse"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/supervisor"
 )
 
-// setAsideTimeout bounds the stop of a replica and the renaming of its data.
-const setAsideTimeout = 3 * time.Minute
+// setAsideStallLimit applies to the stop of a replica and the renaming of its data.
+const setAsideStallLimit = 3 * time.Minute
 
 // discardRisk ends every message that suggests --discard for a replica.
 const discardRisk = ". After an asynchronous or forced failover, save the data elsewhere before --discard: " +
@@ -141,12 +142,9 @@ func (m *Manager) clearDataDir(ctx context.Context, size uint64, primary string,
 	defer m.setAsideMu.Unlock()
 	defer m.host.Holds.HoldPatroni(true, func() string { return "waiting for the data directory to be cleared" })()
 	// Run to completion even if the caller disconnects.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), setAsideTimeout)
+	ctx, cancel := stall.WithLimit(context.WithoutCancel(ctx), setAsideStallLimit)
 	defer cancel()
-	if err := m.Patroni.Stop(ctx); err != nil {
-		return "", fmt.Errorf("stop PostgreSQL: %w", err)
-	}
-	if err := m.StopPostgres(ctx); err != nil {
+	if err := m.StopDatabase(ctx); err != nil {
 		return "", err
 	}
 	if current, err := patroni.InspectDataDir(dir); err != nil || current.Running {
@@ -176,8 +174,9 @@ func (m *Manager) clearDataDir(ctx context.Context, size uint64, primary string,
 	return path, nil
 }
 
-// StopDatabase stops Patroni and PostgreSQL.
+// StopDatabase stops Patroni and PostgreSQL, and reports the progress to ctx. A long shutdown outlasts Patroni's grace period.
 func (m *Manager) StopDatabase(ctx context.Context) error {
+	defer m.watchShutdown(ctx)()
 	stop := m.Patroni.Stop
 	// With neither data nor a primary to copy, Patroni has nothing to finish, but can take its whole grace period to exit.
 	info, err := patroni.InspectDataDir(m.n.Config.Postgres.DataDir)

@@ -9,6 +9,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/schedule"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -28,8 +29,8 @@ const (
 	forever         = 365 * 24 * time.Hour
 	// whyUnlisted is the reason for a removal of which there is no record.
 	whyUnlisted = "it is not on the member list"
-	// stopTimeout bounds the shutdown of PostgreSQL on a removed or fenced node.
-	stopTimeout = 3 * time.Minute
+	// stopStallLimit applies to the shutdown of PostgreSQL on a removed or fenced node.
+	stopStallLimit = 3 * time.Minute
 )
 
 // membershipRequest asks whether the caller, identified by its certificate, is still a member.
@@ -220,7 +221,7 @@ func (m *Monitor) removedStatus(r config.Removal) api.Status {
 
 // stopProcesses stops the managed processes and records a failure, including a timeout, under code.
 func (m *Monitor) stopProcesses(ctx context.Context, code api.Code) {
-	stopCtx, cancel := context.WithTimeout(ctx, stopTimeout)
+	stopCtx, cancel := stall.WithLimit(ctx, stopStallLimit)
 	defer cancel()
 	m.ProblemContext(ctx, code, m.host.Programs.Stop(stopCtx))
 }

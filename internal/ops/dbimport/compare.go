@@ -15,6 +15,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/asowner"
+	"pgha/internal/base/stall"
 	"pgha/internal/ops"
 )
 
@@ -138,7 +139,9 @@ func (j *job) compareItems(ctx context.Context, isPending func(item) bool) (*api
 	const title = "comparing the contents with the source"
 	j.run.Report(title)
 	count := len(c.queue)
+	var unread stall.Backlog
 	progress := func() (float64, string) {
+		unread.Observe(ctx, total-c.read.Load())
 		return 0, fmt.Sprintf("%d%% of the data is compared, and %d of %d relations wait", 100*c.read.Load()/total, len(c.queue), count)
 	}
 	_, err = ops.WithProgress(j.run, title, progress, func() (struct{}, error) {

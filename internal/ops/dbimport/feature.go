@@ -13,10 +13,10 @@ func Feature(n *node.Node, command Command, ownsGate func() bool) ops.Feature {
 	return ops.Feature{
 		Operations: []ops.Spec{
 			implement(api.OpImportCheck, ops.DataNode|ops.Query, nil, (*job).planStart, (*job).checkRequest),
-			ops.Long(implement(api.OpImport, changes, command, (*job).planStart, (*job).start), startCommand),
+			ops.Long(ops.Patient(implement(api.OpImport, changes, command, (*job).planStart, (*job).start)), startCommand),
 			implement(api.OpImportStatus, ops.DataNode|ops.Query, nil, (*job).planStatus, (*job).status),
-			implement(api.OpImportVerify, ops.DataNode|ops.Query, nil, (*job).planStatus, (*job).rehearse),
-			ops.Long(implement(api.OpImportFinish, changes, command, (*job).planFinish, (*job).finish), finishCommand),
+			ops.Patient(implement(api.OpImportVerify, ops.DataNode|ops.Query, nil, (*job).planStatus, (*job).rehearse)),
+			ops.Long(ops.Patient(implement(api.OpImportFinish, changes, command, (*job).planFinish, (*job).finish)), finishCommand),
 			implement(api.OpImportAbort, changes, nil, (*job).planAbort, (*job).abort),
 		},
 		DataJobs: []schedule.Job{monitorJob(n, ownsGate), passwordsJob(n, ownsGate)},

@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops"
 	"pgha/internal/pg/sqladmin"
@@ -61,7 +62,8 @@ type job struct {
 	server
 	record
 	run        *ops.Run
-	opened     bool // the incomplete database admits clients
+	opened     bool   // the incomplete database admits clients
+	size       string // of the copy, as last reported
 	comparison *api.ImportComparison
 	// control is never reopened, so a job cannot record progress that a failover has lost.
 	control, src, dst *pgx.Conn
@@ -186,8 +188,17 @@ func inOrder(ctx context.Context, steps ...step) error {
 		if err := s(ctx); err != nil {
 			return err
 		}
+		stall.Advance(ctx)
 	}
 	return nil
+}
+
+// observeSize reports the growth of the copy to ctx as progress.
+func (j *job) observeSize(ctx context.Context, size string) {
+	if size != "" && size != j.size {
+		j.size = size
+		stall.Advance(ctx)
+	}
 }
 
 func (j *job) enter(phase api.ImportPhase) step {
@@ -203,6 +214,7 @@ func (j *job) long(title string, s step) step {
 		j.run.Report("%s", title)
 		_, err := ops.WithProgress(j.run, title, func() (float64, string) {
 			text, _ := value[string](ctx, j.control, "SELECT 'the copy has ' || pg_size_pretty(pg_database_size($1::oid))", j.OID)
+			j.observeSize(ctx, text)
 			return 0, text // empty after an error, which the step reports too
 		}, func() (struct{}, error) { return struct{}{}, s(ctx) })
 		if err != nil {

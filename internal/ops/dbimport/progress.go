@@ -11,6 +11,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/age"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/config"
 	"pgha/internal/ops"
 )
@@ -67,11 +68,13 @@ func (j *job) catchUp(ctx context.Context) error {
 		return err
 	}
 	var failing, errorsBefore int
+	var lag stall.Backlog
 	for reported := time.Now(); ; poll.Sleep(ctx, pollInterval) {
 		i, err := j.progress(ctx)
 		if err != nil {
 			return err
 		}
+		lag.Observe(ctx, int64(i.LagBytes))
 		reached, err := value[bool](ctx, j.src,
 			"SELECT confirmed_flush_lsn >= $2::text::pg_lsn FROM pg_replication_slots WHERE slot_name = $1", j.Name, position)
 		if err != nil || reached && i.TablesCopied == i.Tables {
@@ -107,6 +110,7 @@ func (j *job) reportProgress(ctx context.Context, i api.Import) (running bool, f
 	if err != nil {
 		return false, 0, err
 	}
+	j.observeSize(ctx, size)
 	if failures > 0 {
 		warning = fmt.Sprintf("; %d replication errors so far: see pgha logs postgres", failures)
 	}

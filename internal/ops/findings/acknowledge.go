@@ -26,7 +26,7 @@ type acknowledger struct {
 func Feature(n *node.Node) ops.Feature {
 	a := acknowledger{ops.NewStoredState[[]api.Acknowledgement](n, Key, "the acknowledgements")}
 	return ops.Feature{
-		Operations: []ops.Spec{ops.Implement(api.OpAcknowledge, ops.DataNode, a.plan, a.run)},
+		Operations: []ops.Spec{ops.Quick(ops.Implement(api.OpAcknowledge, ops.DataNode, a.plan, a.run))},
 		Keys:       []string{Key},
 		Load:       a.load,
 	}

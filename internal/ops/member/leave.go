@@ -11,6 +11,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/ops"
@@ -18,7 +19,7 @@ import (
 )
 
 const (
-	leaveTimeout = 2 * time.Minute
+	leaveStallLimit = 2 * time.Minute
 	// evictTimeout bounds an eviction on behalf of a leaving node. evictRequestTimeout adds time for the response.
 	evictTimeout        = 15 * time.Second
 	evictRequestTimeout = evictTimeout + 5*time.Second
@@ -88,7 +89,7 @@ func (m *Manager) leave(ctx context.Context, steps ops.Steps, r leaveOptions) er
 		}
 	}
 	// The next steps stop this node's etcd and so lose the operation lock, which must not cancel them.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
+	ctx, cancel := stall.WithLimit(context.WithoutCancel(ctx), leaveStallLimit)
 	defer cancel()
 	return m.depart(ctx, steps, r, rankPeers(m.n.Config.Name, m.n.World().Members, s.Members), st.MemberID, etcd)
 }

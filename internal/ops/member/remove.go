@@ -18,8 +18,8 @@ import (
 // pathRetire is the endpoint at which a peer asks this node to leave.
 const pathRetire = "/v1/members/retire"
 
-// retireTimeout bounds the wait for another node to leave.
-const retireTimeout = leaveTimeout + 2*time.Minute
+// retireStallLimit applies to the wait for another node to leave.
+const retireStallLimit = leaveStallLimit + 2*time.Minute
 
 // runLeave removes this node from the cluster. The requester resets the host.
 func (m *Manager) runLeave(ctx context.Context, _ *node.Node, o *ops.Run, req api.LeaveRequest) (api.LeaveResult, error) {
@@ -47,7 +47,7 @@ func (m *Manager) serveRetire(w http.ResponseWriter, r *http.Request) {
 	err := api.Read(w, r, &req)
 	if err == nil {
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // leaving outlasts the read timeout
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), leaveTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), leaveStallLimit)
 		defer cancel()
 		err = m.leave(ctx, ops.NewLogReporter(m.n.Log, "leaving"),
 			leaveOptions{actor: api.Clip(req.By), reason: "it was removed", allowEven: req.AllowEven})
@@ -103,7 +103,7 @@ func (m *Manager) retire(
 		}
 	}
 	o.Report("asking %s to stop PostgreSQL and leave", member.Name)
-	ctx, cancel := context.WithTimeout(ctx, retireTimeout)
+	ctx, cancel := m.n.WhileWorking(ctx, retireStallLimit, member.Name)
 	defer cancel()
 	err = m.n.Peers.Call(ctx, http.MethodPost, member.APIAddr(), pathRetire, RetireRequest{AllowEven: allowEven, By: o.Actor()}, nil)
 	var refusal *cluster.Error

@@ -25,8 +25,8 @@ import (
 
 const (
 	// etcdStartTimeout limits the start of the new single-member etcd.
-	etcdStartTimeout = 2 * time.Minute
-	primaryTimeout   = 5 * time.Minute
+	etcdStartTimeout  = 2 * time.Minute
+	primaryStallLimit = 5 * time.Minute
 )
 
 // recoverQuorum starts a new generation from this node's etcd.
@@ -171,7 +171,7 @@ func (r *Recovery) awaitEtcd(ctx context.Context) {
 
 // awaitPrimary waits until the normal promotion path has made the local PostgreSQL writable.
 func (r *Recovery) awaitPrimary(ctx context.Context, run *ops.Run) error {
-	ctx, cancel := context.WithTimeout(ctx, primaryTimeout)
+	ctx, cancel := r.WhileWorking(ctx, primaryStallLimit, r.Config.Name)
 	defer cancel()
 	run.Report("waiting until PostgreSQL here is the primary")
 	for restarted := false; poll.Sleep(ctx, 100*time.Millisecond); {
@@ -188,7 +188,7 @@ func (r *Recovery) awaitPrimary(ctx context.Context, run *ops.Run) error {
 			r.host.RestartPatroni("Patroni would be slow to notice the new etcd cluster")
 		}
 	}
-	return cluster.Errorf(cluster.CodeUnavailable, "there is no primary after %s", primaryTimeout)
+	return cluster.Errorf(cluster.CodeUnavailable, "there is no primary: %s", context.Cause(ctx))
 }
 
 // replaceEtcd replaces this node's etcd data with the source's keyspace. The new directory is prepared separately, so nothing

@@ -16,14 +16,15 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/pgdata"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node/selffence"
 	"pgha/internal/ops"
 	"pgha/internal/pg/pgbackrest"
 )
 
-// readTimeout limits the listing of a repository that has answered. One that does not is given up much sooner.
-const readTimeout = 2 * time.Minute
+// readStallLimit applies to the listing of a repository that has answered. One that does not is given up much sooner.
+const readStallLimit = 2 * time.Minute
 
 // Backups is the part of package backup that a new generation needs.
 type Backups interface {
@@ -44,7 +45,7 @@ func (r *Recovery) readRepository(ctx context.Context) repositoryView {
 			v.later = g
 		}
 	}
-	readCtx, cancel := context.WithTimeout(ctx, readTimeout)
+	readCtx, cancel := stall.WithLimit(ctx, readStallLimit)
 	defer cancel()
 	err := r.readArchive(readCtx, &v)
 	v.end = r.findWALEnd(ctx) // after the listing, because a primary that is shutting down still archives
@@ -127,7 +128,7 @@ func (r *Recovery) claimRepository(ctx context.Context, run *ops.Run, v reposito
 	}
 	watch := pgbackrest.IdleWatch{First: v.listed, Since: v.listedAt, IsOwn: r.hasFinishedSegment}
 	watch.List = func(ctx context.Context) (pgbackrest.Archive, error) {
-		ctx, cancel := context.WithTimeout(ctx, readTimeout)
+		ctx, cancel := stall.WithLimit(ctx, readStallLimit)
 		defer cancel()
 		return v.store.ArchiveFiles(ctx, v.repo, v.archive)
 	}

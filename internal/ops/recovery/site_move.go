@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -17,9 +19,9 @@ import (
 )
 
 const (
-	// moveStepTimeout limits each wait of a site move.
-	moveStepTimeout = 2 * time.Minute
-	movePoll        = 250 * time.Millisecond
+	// moveStallLimit applies to each wait of a site move.
+	moveStallLimit = 2 * time.Minute
+	movePoll       = 250 * time.Millisecond
 	// sealedLease keeps the primary's gate open while its etcd is replaced.
 	sealedLease = 15 * time.Second
 )
@@ -86,9 +88,13 @@ func (r *Recovery) forceMove(ctx context.Context, run *ops.Run, o moveObservatio
 // movePrimary switches over to this node, unless an interrupted move has done so, and returns how long writes were paused.
 func (r *Recovery) movePrimary(ctx context.Context, run *ops.Run) (time.Duration, error) {
 	self := r.Config.Name
-	err := awaitMoveStep(ctx, run, func(ctx context.Context) string {
+	var backlog stall.Backlog
+	err := r.awaitMoveStep(ctx, run, func(ctx context.Context) string {
 		s := r.Status(ctx)
 		i := slices.IndexFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == self })
+		if i >= 0 && s.Members[i].LagBytes >= 0 {
+			backlog.Observe(ctx, s.Members[i].LagBytes+s.Members[i].UnreplayedBytes)
+		}
 		if i < 0 || s.Members[i].NotStreaming || s.Members[i].LagBytes < 0 || s.Members[i].LagBytes > switchover.MaxAppointLag {
 			return "until " + self + " streams and lags by less than " + api.LagText(switchover.MaxAppointLag)
 		}
@@ -120,7 +126,7 @@ func (r *Recovery) moveVotes(ctx context.Context, run *ops.Run, o moveObservatio
 	}
 	r.Event(api.EventRecovery, o.self.Name, run.Actor(), "site %s is active after a planned move from site %s", site, o.from)
 	run.IfAborted("site %s is active, and the other members follow automatically: see pgha status", site)
-	return awaitMoveStep(ctx, run, func(ctx context.Context) string {
+	return r.awaitMoveStep(ctx, run, func(ctx context.Context) string {
 		s := r.Status(ctx)
 		var pending []string
 		for _, m := range s.Members {
@@ -159,13 +165,20 @@ func (r *Recovery) beginSealedGeneration(ctx context.Context, run *ops.Run) erro
 }
 
 // awaitMoveStep polls until pending returns "". Any other result continues the word "waiting".
-func awaitMoveStep(ctx context.Context, run *ops.Run, pending func(context.Context) string) error {
-	start := time.Now()
-	return poll.Report(ctx, run, movePoll, "move the site", func(ctx context.Context) (string, bool, error) {
+func (r *Recovery) awaitMoveStep(ctx context.Context, run *ops.Run, pending func(context.Context) string) error {
+	ctx, cancel := r.WhileWorking(ctx, moveStallLimit)
+	defer cancel()
+	var waitsFor string
+	err := poll.Report(ctx, run, movePoll, "move the site", func(ctx context.Context) (string, bool, error) {
 		text := pending(ctx)
-		if text != "" && time.Since(start) > moveStepTimeout {
-			return "", false, fmt.Errorf("gave up after %s of waiting %s: see pgha status", moveStepTimeout, text)
+		if ctx.Err() != nil { // the observation is incomplete
+			return "", false, context.Cause(ctx)
 		}
+		waitsFor = text
 		return text, text == "", nil
 	})
+	if errors.Is(err, stall.ErrStalled) {
+		return fmt.Errorf("gave up after %s of waiting %s: see pgha status", moveStallLimit, waitsFor)
+	}
+	return err
 }

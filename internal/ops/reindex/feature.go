@@ -12,7 +12,7 @@ func Feature(n *node.Node) ops.Feature {
 	return ops.Feature{
 		Operations: []ops.Spec{
 			ops.Implement(api.OpCollationRefresh, ops.DataNode, planRefresh, refresh),
-			ops.Long(ops.Implement(api.OpCollationReindex, ops.DataNode, planReindex, reindex), requestCommand),
+			ops.Long(ops.Patient(ops.Implement(api.OpCollationReindex, ops.DataNode, planReindex, reindex)), requestCommand),
 		},
 		Endpoints: []node.Endpoint{node.Operator.Allow("GET /v1/collations", node.Replies(n, List))},
 	}

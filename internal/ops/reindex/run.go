@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -128,12 +129,18 @@ func rebuildIndexes(ctx context.Context, n *node.Node, primary string, d collati
 		Dial: primaryDialer(n, primary, d.Name),
 		Skip: func(i collation.Index) bool { return state.has(i) },
 		OnDone: func(i collation.Index) {
+			stall.Advance(ctx)
 			p.indexDone(i)
 			if state.add(i) {
 				state.save(ctx, n)
 			}
 		},
-		OnProgress: p.update,
+		OnProgress: func(i collation.Index, fraction float64, blockedBy string) {
+			if fraction != p.fraction {
+				stall.Advance(ctx)
+			}
+			p.update(i, fraction, blockedBy)
+		},
 	}
 	defer func() { state.save(context.WithoutCancel(ctx), n) }()
 	return m.Run(ctx, d)
@@ -148,7 +155,8 @@ type progress struct {
 	steps             ops.Steps
 	start, lastReport time.Time
 	rebuilt, count    int
-	done, total       int64 // bytes
+	done, total       int64   // bytes
+	fraction          float64 // of the current index
 	blockedBy         string
 }
 
@@ -173,7 +181,7 @@ func (p *progress) update(i collation.Index, fraction float64, blockedBy string)
 	if blockedBy != "" && blockedBy != p.blockedBy {
 		p.steps.Report("%s waits for the end of a transaction: %s", i.Name, blockedBy)
 	}
-	p.blockedBy = blockedBy
+	p.fraction, p.blockedBy = fraction, blockedBy
 	if now := time.Now(); now.Sub(p.lastReport) >= progressInterval {
 		p.lastReport = now
 		p.steps.Report("%s", p.format(i, fraction, now.Sub(p.start)))

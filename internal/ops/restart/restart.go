@@ -12,6 +12,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -405,6 +406,7 @@ func waitReplayed(ctx context.Context, n *node.Node, steps ops.Steps, replica, p
 		return err
 	}
 	var targetLSN uint64
+	var backlog stall.Backlog
 	action := fmt.Sprintf("wait until %s has replayed the restart of %s", replica, primary)
 	return poll.Report(ctx, steps, 200*time.Millisecond, action, func(ctx context.Context) (string, bool, error) {
 		if targetLSN == 0 {
@@ -413,6 +415,9 @@ func waitReplayed(ctx context.Context, n *node.Node, steps ops.Steps, replica, p
 			}
 		}
 		st, err := n.PatroniStatus(ctx, standby)
+		if err == nil && targetLSN > st.ReplayedLocation {
+			backlog.Observe(ctx, int64(targetLSN-st.ReplayedLocation))
+		}
 		return "until " + replica + " has replayed the change", err == nil && targetLSN > 0 && st.ReplayedLocation >= targetLSN, nil
 	})
 }

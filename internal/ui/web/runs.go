@@ -16,8 +16,6 @@ import (
 )
 
 const (
-	// runTimeout matches the CLI's default operation timeout.
-	runTimeout        = 2 * time.Minute
 	maxRetainedRuns   = 20
 	maxConcurrentRuns = 3
 )
@@ -71,10 +69,7 @@ func (r *runTracker) start(ctx context.Context, kind, title, actor string, req j
 }
 
 func (r *runTracker) execute(ctx context.Context, op *run, kind string, req json.RawMessage) {
-	// The daemon enforces runTimeout and reports the resulting state. This timeout covers an unresponsive daemon.
-	ctx, cancel := context.WithTimeout(ctx, runTimeout+30*time.Second)
-	defer cancel()
-	o := api.OperationRequest{ID: op.ID, Actor: op.Actor, Timeout: runTimeout, Request: req}
+	o := api.OperationRequest{ID: op.ID, Actor: op.Actor, Request: req}
 	err := r.source.Operate(ctx, kind, o, nil, func(text string) {
 		r.mu.Lock()
 		defer r.mu.Unlock()

@@ -1,0 +1,40 @@
+package api
+
+import (
+	"fmt"
+	"time"
+
+	"pgha/internal/pg/pgwork"
+)
+
+const (
+	// longWork is how long PostgreSQL works before status mentions it.
+	longWork = 10 * time.Second
+	// stuckWork is how long such work may rest before status no longer advises waiting for it.
+	stuckWork = time.Minute
+)
+
+// IsWorking reports whether the member's PostgreSQL has been busy with this kind of work for a while, and still advances.
+func (m MemberStatus) IsWorking(kind pgwork.Kind) bool {
+	return m.Work.Kind == kind && m.Work.Elapsed >= longWork && m.Work.Steps > 0 && m.Work.Idle < stuckWork
+}
+
+// DescribeWork returns the member's long work with its progress, or "".
+func (m MemberStatus) DescribeWork() string {
+	work := m.Work
+	activity := map[pgwork.Kind]string{
+		pgwork.Checkpoint: "writing a checkpoint", pgwork.Recovery: "replaying WAL", pgwork.Shutdown: "shutting down",
+		pgwork.Transfer: "receiving files from the primary",
+	}[work.Kind]
+	if activity == "" || work.Elapsed < longWork {
+		return ""
+	}
+	progress := LagText(int64(work.Written)) + " written"
+	if work.WALLeft > 0 {
+		progress = "at most " + LagText(int64(work.WALLeft)) + " of its local WAL left, " + progress
+	}
+	if work.Idle >= longWork {
+		progress += ", no progress for " + Age(work.Idle)
+	}
+	return fmt.Sprintf("PostgreSQL on %s has been %s for %s (%s)", m.Name, activity, Age(work.Elapsed), progress)
+}
