@@ -30,7 +30,7 @@ var (
 	// PreflightTask checks that a node's data can be replaced, and reports the cost.
 	PreflightTask = node.Task[PreflightRequest, PreflightResult]{Name: "look-at-restore", Timeout: listTimeout, Urgent: true}
 	// HaltTask stops PostgreSQL and keeps it stopped while the restore requires it.
-	HaltTask = node.Task[node.None, HaltResult]{Name: "halt-for-restore", Timeout: ops.HaltTimeout + time.Minute}
+	HaltTask = node.Task[node.None, HaltResult]{Name: "halt-for-restore", StallLimit: ops.HaltTimeout + time.Minute}
 	// RebuildTask builds the restored data next to the live data and returns when it is complete.
 	RebuildTask = node.Task[node.None, Result]{Name: "rebuild"}
 	// SwapTask replaces the live data with the restored data.

@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -158,7 +159,7 @@ func (m *Manager) handleHalt(ctx context.Context, _ node.None) (out HaltResult, 
 		return out, cluster.Errorf(cluster.CodeConflict, "no restore requires stopping PostgreSQL on %s", m.n.Config.Name)
 	}
 	// Finish the shutdown even if the caller disconnects.
-	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ops.HaltTimeout)
+	stopCtx, cancel := stall.WithLimit(context.WithoutCancel(ctx), ops.HaltTimeout)
 	defer cancel()
 	if err := m.halt(stopCtx); err != nil {
 		return out, err
