@@ -3,12 +3,12 @@ import contextlib
 import logging
 import os
 import shutil
-import subprocess
 import time
 from importlib import import_module
 from pathlib import Path
 from typing import Any, Optional
 
+import pgha_diverged as diverged
 import pgha_unfinished as unfinished
 from pgha_durable import fsync
 from pgha_reuse import links_directory, rewind_with_reuse, rewind_without_reuse
@@ -24,8 +24,6 @@ SLOT_WAIT_SECONDS = 30
 RECHECK_SECONDS = 15
 # Writes are paused while the shutdown checkpoint is on its way. After this time a rewind is the lesser harm.
 DELIVERY_SECONDS = 5
-# The size of a checkpoint record. pg_waldump fails if its end position is the start of the first record on a page.
-CHECKPOINT_BYTES = 120
 
 
 class NotRewound(Exception):
@@ -58,14 +56,20 @@ def hidden_fork(history: list[Any], timeline: Optional[int]) -> int:
     return min((int(line[1]) for line in history if line[1] < end and line[0] > timeline), default=0)
 
 
-def no_commits_between(server: Any, timeline: int, fork: int, shutdown: int) -> bool:
-    """Whether the WAL proves that no transaction ended between the fork and the shutdown checkpoint."""
-    if not fork or shutdown <= fork:
-        return bool(fork)
-    first, last = ('%X/%X' % divmod(lsn, 1 << 32) for lsn in (fork, shutdown + CHECKPOINT_BYTES))
-    dump = subprocess.run([server.pgcommand('pg_waldump'), '-p', server.wal_dir, '-t', str(timeline), '-s', first, '-e', last,
-                           '-r', 'Transaction', '-n', '1'], capture_output=True)
-    return dump.returncode == 0 and b'rmgr:' not in dump.stdout
+def loses_no_commits(ha: Any, fork: int) -> bool:
+    """Whether the WAL proves that a rewind discards no commit. A node whose promotion was abandoned may be a standby again."""
+    server, rewind = ha.state_handler, ha._rewind
+    in_recovery, timeline, lsn = rewind._get_local_timeline_lsn_from_controldata()
+    if not timeline or not lsn:
+        return False
+    if timeline < rule(ha, 'keep_below') and (in_recovery or not fork):  # a forced primary may lack the WAL for a rewind
+        return False
+    fork = fork or diverged.branch_point(server, timeline, rewind.primary_history)
+    if not fork:
+        return False
+    if in_recovery:
+        return diverged.standby_has_no_commits(server, timeline, fork, lsn) and diverged.can_rewind_standby(server, timeline)
+    return diverged.primary_has_no_commits(server, timeline, fork, lsn)
 
 
 def create_marker(marker: Path) -> None:
@@ -168,13 +172,12 @@ def replace_failed(ha: Any, reason: str) -> None:
 def guarded_rewind(ha: Any, pg_rewind: Any, source: Any) -> bool:
     """Runs with PostgreSQL stopped. False lets Patroni delete the data directory."""
     server, rewind = ha.state_handler, ha._rewind
-    in_recovery, timeline, lsn = rewind._get_local_timeline_lsn_from_controldata()
+    _, timeline, lsn = rewind._get_local_timeline_lsn_from_controldata()
     fork, restored = fork_point(rewind.primary_history, timeline)
     hidden = hidden_fork(rewind.primary_history, timeline)
     if hidden:
         fork, restored = hidden, True
-    if may_hold_only_copy(ha.is_synchronous_mode(), timeline, rule(ha, 'keep_below'), restored) and not (
-            in_recovery is False and no_commits_between(server, timeline, fork, lsn)):
+    if may_hold_only_copy(ha.is_synchronous_mode(), timeline, rule(ha, 'keep_below'), restored) and not loses_no_commits(ha, fork):
         move_aside(server, 'aside', 'this node may have the only copy of commits that an asynchronous or forced failover lost')
         raise NotRewound
     if hidden:

@@ -1,0 +1,67 @@
+"""Proves from the WAL that a diverged node has no commit that the primary lacks. Whatever cannot be read proves nothing."""
+import os
+import subprocess
+from importlib import import_module
+from pathlib import Path
+from typing import Any
+
+# The size of a checkpoint record. pg_waldump fails if its end position is the start of the first record on a page.
+CHECKPOINT_BYTES = 120
+# Earlier versions of pg_rewind take a standby's timeline from its last checkpoint, which may precede its promotion.
+FIRST_WITH_RECOVERY_TIMELINE = 160000
+
+
+def decide_branch_point(local: list[Any], primary: list[Any]) -> int:
+    """Takes two timeline histories. Returns the start of the local timeline if the primary has all WAL before it, or else 0."""
+    if not local or len(primary) < len(local):
+        return 0
+    last = len(local) - 1
+    parent, start = local[last][:2]
+    same_ancestors = all(tuple(ours[:2]) == tuple(theirs[:2]) for ours, theirs in zip(local[:last], primary))
+    reaches_start = primary[last][0] == parent and all(line[1] >= start for line in primary[last:])
+    return int(start) if same_ancestors and reaches_start else 0
+
+
+def branch_point(server: Any, timeline: int, primary_history: list[Any]) -> int:
+    """Returns the start of a timeline that the primary never followed, as after an abandoned promotion, or 0."""
+    try:
+        text = Path(server.wal_dir, '%08X.history' % timeline).read_text(errors='replace')
+    except OSError:
+        return 0
+    return decide_branch_point(list(import_module('patroni.postgresql.misc').parse_history(text)), primary_history)
+
+
+def format_lsn(lsn: int) -> str:
+    return '%X/%X' % divmod(lsn, 1 << 32)
+
+
+def find_transaction(server: Any, timeline: int, start: int, *options: str) -> 'subprocess.CompletedProcess[bytes]':
+    return subprocess.run([server.pgcommand('pg_waldump'), '-p', server.wal_dir, '-t', str(timeline), '-s', format_lsn(start), *options,
+                           '-r', 'Transaction', '-n', '1'], capture_output=True, env=dict(os.environ, LC_ALL='C'))
+
+
+def no_commits_between(server: Any, timeline: int, start: int, end: int) -> bool:
+    dump = find_transaction(server, timeline, start, '-e', format_lsn(end))
+    return dump.returncode == 0 and b'rmgr:' not in dump.stdout
+
+
+def primary_has_no_commits(server: Any, timeline: int, fork: int, shutdown: int) -> bool:
+    """Whether no transaction ended between the fork and the shutdown checkpoint."""
+    return shutdown <= fork or no_commits_between(server, timeline, fork, shutdown + CHECKPOINT_BYTES)
+
+
+def standby_has_no_commits(server: Any, timeline: int, fork: int, replayed: int) -> bool:
+    """Whether no transaction ended after the fork. A standby may have more WAL than it has replayed, also on a later timeline."""
+    segments = [path.name for path in Path(server.wal_dir).glob('[0-9A-F]' * 24)]
+    if not segments or int(max(segments)[:8], 16) > timeline:
+        return False
+    if replayed > fork and not no_commits_between(server, timeline, fork, replayed):
+        return False
+    dump = find_transaction(server, timeline, fork)
+    return b'rmgr:' not in dump.stdout and b'error in WAL record at' in dump.stderr  # recovery would end at that record too
+
+
+def can_rewind_standby(server: Any, timeline: int) -> bool:
+    if server.major_version >= FIRST_WITH_RECOVERY_TIMELINE:
+        return True
+    return bool(server.controldata().get("Latest checkpoint's TimeLineID") == str(timeline))
