@@ -191,9 +191,13 @@ type EtcdReport struct {
 // MuchUnreplayed is the replay backlog, in bytes, above which a promotion takes much longer.
 const MuchUnreplayed = 1 << 30
 
+// slowReplaySeconds is the replay time from which a failover counts as slow.
+const slowReplaySeconds = 10
+
 // Replays explains why WAL replay would delay the promotion of a replica that has received all WAL, and gives a remedy. It
-// returns "" if there is no delay.
+// returns "" if there is no delay. Operations refuse for this reason, so it omits replay that is merely slow: they wait for that.
 func (r PostgresReport) Replays(node string) string {
+	r.ReplaySeconds = 0
 	return strings.Join(r.ReplayBacklog(node).Lines(), "")
 }
 
@@ -203,6 +207,10 @@ func (r PostgresReport) ReplayBacklog(node string) Conditions {
 	case r.ReplayPaused:
 		return Conditions{CodeReplayBehind.New("PostgreSQL receives WAL, but replay is paused",
 			"pgha psql --node "+node+" -c 'SELECT pg_wal_replay_resume()'")}
+	case r.ReplaySeconds >= slowReplaySeconds && r.Unreplayed > 0:
+		message := fmt.Sprintf("PostgreSQL has yet to replay %s of WAL, which would delay a failover to this replica by about %s",
+			LagText(int64(r.Unreplayed)), time.Duration(r.ReplaySeconds)*time.Second)
+		return Conditions{CodeReplayBehind.New(message, "wait, write less, or give this node a faster disk or more memory")}
 	case r.Unreplayed > MuchUnreplayed:
 		message := "PostgreSQL has yet to replay " + LagText(int64(r.Unreplayed)) + " of WAL, which would delay a failover to this replica"
 		return Conditions{CodeReplayBehind.New(message, "wait, or cancel its long-running queries")}
@@ -220,6 +228,8 @@ type PostgresReport struct {
 	// Unreplayed is a replica's replay backlog in bytes. After a promotion, writes wait until it is replayed.
 	Unreplayed   uint64 `json:"unreplayed,omitempty"`
 	ReplayPaused bool   `json:"replay_paused,omitempty"`
+	// ReplaySeconds estimates the time for Unreplayed. It is 0 while replay keeps pace, and from version 0.5.0.
+	ReplaySeconds int `json:"replay_seconds,omitempty"`
 	// SystemID is the database system identifier; "" if PostgreSQL is not running.
 	SystemID   string `json:"system_id,omitempty"`
 	Postmaster int    `json:"postmaster,omitempty"` // PID

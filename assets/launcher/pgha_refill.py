@@ -12,7 +12,7 @@ from typing import Any
 import pgha_unfinished as unfinished
 from pgha_durable import fsync
 from pgha_rewind import release_unchanged, replace_failed
-from pgha_transfer import report
+from pgha_transfer import failed_copies, report
 
 logger = logging.getLogger(__name__)
 
@@ -91,7 +91,7 @@ def mark_operations(server: Any, bootstrap: Any) -> None:
     def remove_and_create_replica(self: Any, *args: Any) -> Any:
         if unfinished.pending(self._postgresql.data_dir):
             self._postgresql.remove_data_directory()
-            report('problem', '')
+            report('problem', failed_copies.text)
         self._postgresql.copying = True
         try:
             return create_replica(self, *args)
@@ -139,6 +139,7 @@ def install() -> None:
     def start_if_finished(self: Any, *args: Any, **kwargs: Any) -> Any:
         if unmark_finished(self.data_dir):
             return False
+        failed_copies.clear()
         report('problem', '')
         return start(self, *args, **kwargs)
 

@@ -9,6 +9,7 @@ import tempfile
 import threading
 from typing import Any, Callable, Iterator, Optional
 
+from pgha_transfer import PROBE_SECONDS, PROBES, SILENCE_SECONDS
 from pgha_walsender import Translator, message
 
 logger = logging.getLogger(__name__)
@@ -29,8 +30,8 @@ def connect(source: dict[str, Any]) -> ssl.SSLSocket:
     context.load_cert_chain(source['sslcert'], source['sslkey'])
     with socket.create_connection((source['host'], int(source['port'])), 30) as plain:
         plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for option, value in ((socket.TCP_NODELAY, 1), (socket.TCP_KEEPIDLE, 10), (socket.TCP_KEEPINTVL, 5), (socket.TCP_KEEPCNT, 4),
-                              (TCP_USER_TIMEOUT, 30000)):
+        for option, value in ((socket.TCP_NODELAY, 1), (socket.TCP_KEEPIDLE, PROBE_SECONDS), (socket.TCP_KEEPINTVL, PROBE_SECONDS),
+                              (socket.TCP_KEEPCNT, PROBES), (TCP_USER_TIMEOUT, SILENCE_SECONDS * 1000)):
             plain.setsockopt(socket.IPPROTO_TCP, option, value)
         plain.sendall(SSL_REQUEST)
         if plain.recv(1) != b'S':

@@ -7,7 +7,7 @@ import threading
 import time
 from importlib import import_module
 from pathlib import Path
-from typing import Any
+from typing import Any, Iterator
 
 import pgha_unfinished as unfinished
 from pgha_durable import sync_file_systems
@@ -16,9 +16,22 @@ logger = logging.getLogger(__name__)
 psutil: Any = import_module('psutil')
 
 PROGRAMS = ('pg_rewind', 'pg_basebackup')
-# The kernel's default notices a lost source after two hours.
-KEEPALIVES = ' connect_timeout=30 keepalives_idle=10 keepalives_interval=5 keepalives_count=4 tcp_user_timeout=30000'
+# A transfer cannot resume, so it outlasts a pause of a minute. TCP's backoff can double that pause.
+SILENCE_SECONDS = 180
+# Frequent probes notice a rebooted peer at once. The kernel's default notices a lost one after two hours.
+PROBE_SECONDS = 5
+PROBES = SILENCE_SECONDS // PROBE_SECONDS
+KEEPALIVES = (f' connect_timeout=30 keepalives_idle={PROBE_SECONDS} keepalives_interval={PROBE_SECONDS} keepalives_count={PROBES}'
+              f' tcp_user_timeout={SILENCE_SECONDS * 1000}')
+# The primary's own values detect a lost replica or client within seconds.
+SERVER_OPTIONS = (f' -c wal_sender_timeout={SILENCE_SECONDS}s -c tcp_keepalives_interval={PROBE_SECONDS}'
+                  f' -c tcp_keepalives_count={PROBES} -c tcp_user_timeout=0')
 STALL_SECONDS = 300
+# The limit once another node is the primary, from which the next attempt can copy.
+REPLACED_SECONDS = 10
+# A failure stays in the status for this long, so that the waiting command sees each one.
+RETRY_SECONDS = 5
+WRITEBACK_SECONDS = 0.1
 
 
 def report(kind: str, text: str) -> None:
@@ -82,22 +95,102 @@ def same_parent(pid: int, data_dir: str) -> bool:
         return isinstance(e, PermissionError)  # a sandbox may hide the root of an earlier Patroni's child
 
 
-def watch(runner: Any, data_dir: str, done: threading.Event, stalled: threading.Event) -> None:
-    """Kills a transfer that has been idle for STALL_SECONDS, and the WAL receiver orphaned by a killed pg_basebackup."""
-    last, idle = None, 0
+class FailedCopies:
+    """Counts the failed attempts since PostgreSQL last started. ops.CopyWatch recognizes the start of the text."""
+
+    def __init__(self) -> None:
+        self.count, self.text, self.retry_at = 0, '', 0.0
+
+    def add(self, cause: str) -> None:
+        self.count += 1
+        self.text = 'the last copy from the primary failed and is retried (attempt %d): %s' % (self.count, cause)
+        report('problem', self.text)
+
+    def clear(self) -> None:
+        self.count, self.text = 0, ''
+
+
+failed_copies = FailedCopies()
+
+
+def checkpoint_progress() -> bytes:
+    """Returns a value that the daemon changes while the primary's checkpoint advances. A copy begins with that checkpoint."""
+    try:
+        return Path(os.environ['PGHA_SOCKET']).with_name('primary-checkpoint').read_bytes()
+    except (KeyError, OSError):
+        return b''
+
+
+def activity(process: Any, data_dir: str) -> list[Any]:
+    """Returns a value that changes while a transfer works. The child of pg_basebackup streams WAL even while the copy hangs, so it
+    counts only after the last file."""
+    counters = [process.num_ctx_switches(), checkpoint_progress()]
+    if os.path.exists(os.path.join(data_dir, 'backup_manifest.tmp')):
+        with contextlib.suppress(psutil.Error, AttributeError):  # a kernel may lack the counters
+            counters += [child.io_counters().write_chars for child in process.children()]
+    return counters
+
+
+def leader_name(runner: Any) -> str:
+    cluster = hasattr(runner, 'ha') and runner.ha.cluster
+    return str(cluster.leader.name) if cluster and cluster.leader else ''
+
+
+def watch(runner: Any, data_dir: str, done: threading.Event) -> None:
+    """Kills a transfer that stays idle, and the WAL receiver orphaned by a killed pg_basebackup."""
+    last, idle, source = None, 0, leader_name(runner)
     while not done.wait(1):
         process = runner._process
         if process is None:
             continue
         with contextlib.suppress(psutil.Error):
-            now = process.num_ctx_switches()
+            now = activity(process, data_dir)
             busy = now != last or process.status() in (psutil.STATUS_RUNNING, psutil.STATUS_DISK_SLEEP) or (
                 process.name() == 'pg_rewind' and process.children())  # crash recovery
             last, idle = now, 0 if busy else idle + 1
         if idle >= STALL_SECONDS:
-            stalled.set()
-        if stalled.is_set() or not is_alive(process):
+            runner.stall = 'made no progress for %d s' % STALL_SECONDS
+        elif idle >= REPLACED_SECONDS and source and leader_name(runner) not in ('', source):
+            runner.stall = 'got no answer from %s, which is no longer the primary' % source
+        if runner.stall or not is_alive(process):
             kill_transfers(data_dir)
+
+
+def start_writeback(path: str, start: int) -> int:
+    """Starts to write a file to disk from an offset, and returns its size. This advice leaves dirty pages in the cache."""
+    with contextlib.suppress(OSError), open(path, 'rb') as file:
+        size = os.fstat(file.fileno()).st_size
+        os.posix_fadvise(file.fileno(), start, 0, os.POSIX_FADV_DONTNEED)
+        return size
+    return start
+
+
+def write_behind(runner: Any, done: threading.Event) -> None:
+    """Lets this disk write while the primary's reads. The kernel would first collect gigabytes, for which the final sync waits."""
+    offsets: dict[str, int] = {}
+    while not done.wait(WRITEBACK_SECONDS):
+        process = runner._process
+        with contextlib.suppress(psutil.Error, OSError):
+            current = {file.path for file in process.open_files() if file.mode != 'r'} if process else set()
+            sizes = {path: start_writeback(path, offsets.get(path, 0)) for path in current.union(offsets)}
+            offsets = {path: sizes[path] for path in current}
+
+
+@contextlib.contextmanager
+def supervised(runner: Any, data_dir: str, program: str) -> Iterator[None]:
+    """Leaves the reason for a kill in runner.stall."""
+    done, runner.stall = threading.Event(), ''
+    threads = [threading.Thread(target=watch, args=(runner, data_dir, done), daemon=True)]
+    if program == 'pg_basebackup':
+        threads.append(threading.Thread(target=write_behind, args=(runner, done), daemon=True))
+    for thread in threads:
+        thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        for thread in threads:
+            thread.join()
 
 
 def first_error(stderr: str) -> str:
@@ -121,11 +214,20 @@ def mark_former_copy(server: Any, killed: bool) -> None:
 
 
 def begin_copy(data_dir: str) -> None:
+    time.sleep(max(0.0, failed_copies.retry_at - time.monotonic()))
     try:
         unfinished.begin(data_dir, unfinished.COPY)
     except OSError as e:
         report('problem', 'the copy from the primary cannot start (%s): the user postgres must be able to create %s'
                % (e.strerror, unfinished.marker(data_dir)))
+        raise
+
+
+def finish_copy(data_dir: str) -> None:
+    try:
+        unfinished.finish(data_dir)
+    except OSError as e:
+        failed_copies.add(str(e))
         raise
 
 
@@ -143,34 +245,34 @@ def install() -> None:
             begin_copy(data_dir)
         command = [word + KEEPALIVES if before == '--source-server' or word.startswith('--dbname=') else word
                    for before, word in zip([''] + command, command)]
-        use_syncfs = program == 'pg_rewind' and syncfs_reports_errors(os.uname().release)
+        env = kwargs.get('env') or os.environ
+        kwargs['env'] = dict(env, PGOPTIONS=env.get('PGOPTIONS', '') + SERVER_OPTIONS)
+        use_syncfs = syncfs_reports_errors(os.uname().release)
         output = kwargs.setdefault('communicate', {})
-        done, stalled = threading.Event(), threading.Event()
-        watcher = threading.Thread(target=watch, args=(self, data_dir, done, stalled), daemon=True)
-        watcher.start()
-        try:
+        with supervised(self, data_dir, program):
             status = call(self, command + ['--no-sync'] * use_syncfs, *args, **kwargs)
-        finally:
-            done.set()
-            watcher.join()
-        if use_syncfs and status == 0:
-            status = sync_file_systems(data_dir)
         if program == 'pg_basebackup' and status == 0:
-            unfinished.finish(data_dir)
+            finish_copy(data_dir)
+        elif use_syncfs and status == 0:
+            status = sync_file_systems(data_dir)
         stderr = output.get('stderr', b'').decode('utf-8', 'replace')
         killed = status is not None and status < 0  # the last line is then only progress
         self.last_error = ('' if killed else first_error(stderr)) or '%s ended with status %s' % (program, status)
-        if stalled.is_set():
-            self.last_error = '%s made no progress for %d s' % (program, STALL_SECONDS)
+        if self.stall:
+            self.last_error = '%s %s' % (program, self.stall)
         if program == 'pg_basebackup' and stderr:
             logger.info('%s', stderr.strip())
         if program == 'pg_basebackup' and status != 0 and not self.is_cancelled:
-            report('problem', 'the last copy from the primary failed and is retried: ' + self.last_error)
+            failed_copies.add(self.last_error)
+            failed_copies.retry_at = time.monotonic() + RETRY_SECONDS
         return status
 
     def init_without_orphans(self: Any, patroni: Any) -> None:
         mark_former_copy(patroni.postgresql, 'pg_basebackup' in kill_transfers(patroni.postgresql.data_dir))
         report('problem', '')
+        if unfinished.read_marker(patroni.postgresql.data_dir) == unfinished.COPY:
+            failed_copies.text = 'the last copy from the primary failed and is retried: Patroni or its host was restarted'
+        patroni.postgresql.cancellable.ha = self
         init(self, patroni)
 
     runner.call, ha.__init__ = supervised_call, init_without_orphans

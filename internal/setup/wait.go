@@ -10,16 +10,18 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
 
 // waitStatus polls the local daemon until done returns true. The string from done names the unmet condition, for the progress
-// output and for the error after a timeout.
+// output and for the error after a timeout. limit is the longest time without progress of a copy or a recovery.
 func (s *Setup) waitStatus(ctx context.Context, limit time.Duration, done func(api.Status) (bool, string)) (api.Status, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s", limit))
+	ctx, cancel := stall.WithLimit(ctx, limit)
 	defer cancel()
 	local, missing := api.NewLocal(s.Paths), "waiting for the daemon to start"
+	startup := newStartupWatch()
 	for {
 		attempt, stop := context.WithTimeout(ctx, 10*time.Second)
 		status, err := local.Status(attempt)
@@ -33,12 +35,15 @@ func (s *Setup) waitStatus(ctx context.Context, limit time.Duration, done func(a
 			if ok, missing = done(status); ok {
 				return status, nil
 			}
+			if err := startup.observe(ctx, s, status, missing); err != nil {
+				return status, fmt.Errorf("%w: pgha status, pgha logs", err)
+			}
 		case !errors.Is(err, api.ErrNotRunning) && ctx.Err() == nil:
 			missing = err.Error()
 		}
 		s.Progress("%s", waitingText(missing))
 		if !poll.Sleep(ctx, 300*time.Millisecond) {
-			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			if errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.Is(context.Cause(ctx), stall.ErrStalled) {
 				return status, fmt.Errorf("%w (%s). Startup continues in the background: pgha status, pgha logs",
 					context.Cause(ctx), missing)
 			}
@@ -113,7 +118,8 @@ func hasJoined(s api.Status, role cluster.NodeRole) (bool, string) {
 		return done, missing
 	}
 	if role != cluster.RoleWitness {
-		done = m.Postgres == "replica" && (m.LagBytes == 0 || m.Remote && !m.RecoveryPoint.IsZero()) // WAL is always in transit
+		// From a busy or distant primary, WAL is always in transit.
+		done = m.Postgres == "replica" && (m.LagBytes == 0 || m.Sync && !m.NotStreaming || m.Remote && !m.RecoveryPoint.IsZero())
 		missing = fmt.Sprintf("waiting for the copy of the data (PostgreSQL: %s)", cmp.Or(m.StartFailure, m.State, "starting"))
 	}
 	return done, cmp.Or(strings.Join(s.Problems, "; "), missing)
@@ -135,9 +141,11 @@ func missingMember(s api.Status) bool {
 }
 
 // localMember returns the status of the local node, or the zero value if it is not listed yet.
-func localMember(s api.Status) api.MemberStatus {
+func localMember(s api.Status) api.MemberStatus { return memberNamed(s, s.SeenBy) }
+
+func memberNamed(s api.Status, name string) api.MemberStatus {
 	for _, m := range s.Members {
-		if m.Name == s.SeenBy {
+		if m.Name == name {
 			return m
 		}
 	}

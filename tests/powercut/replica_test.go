@@ -14,7 +14,7 @@ import (
 var (
 	copyStart    = Stores("start of copy", DataDir+".unfinished", "pg_basebackup")
 	copyFiles    = Writes("copy", DataDir+"/base/1/PG_VERSION")
-	copySync     = Writes("sync", DataDir+"/backup_manifest.tmp")
+	copySync     = Writes("sync", DataDir+"/backup_manifest*")
 	standbyStart = Writes("first start", DataDir+"/standby.signal")
 	firstReplay  = Writes("replay", DataDir+"/postmaster.opts")
 	rewindWrite  = Writes("write", DataDir+"/base/1/pg_filenode.map")

@@ -6,6 +6,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -14,6 +15,7 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/schedule"
+	"pgha/internal/pg/pgwork"
 )
 
 // maxLauncherReport limits a message of the launcher, in bytes.
@@ -25,6 +27,7 @@ func (m *Manager) dataDirJob(user pgdata.Reader) schedule.Job {
 	var nextDeep time.Time
 	run := func(ctx context.Context) error {
 		m.relayLauncher(ctx)
+		m.relayCheckpoint()
 		dir := m.n.Config.Postgres.DataDir
 		if start := time.Now(); start.After(nextDeep) {
 			deep = user.Unreadable(dir, true)
@@ -58,6 +61,18 @@ func (m *Manager) relayLauncher(ctx context.Context) {
 	event := filepath.Join(m.n.Paths.PostgresSocket(), "patroni-event")
 	if text := readLauncherReport(event); text != "" && fsx.Remove(event) == nil {
 		m.n.Event(api.EventRecovery, m.n.Config.Name, api.ActorPgha, "%s", text)
+	}
+}
+
+// relayCheckpoint shows the launcher that the primary's checkpoint advances. A copy that waits for it would otherwise count as hung.
+func (m *Manager) relayCheckpoint() {
+	primary := m.n.Work(m.n.World().View.Leader)
+	if m.n.Work(m.n.Config.Name).Kind != pgwork.Transfer || primary.Kind != pgwork.Checkpoint {
+		return
+	}
+	path := filepath.Join(m.n.Paths.PostgresSocket(), "primary-checkpoint")
+	if err := fsx.WriteFile(path, strconv.AppendUint(nil, primary.Steps, 10), 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
+		m.n.Log.Warn("the copy may not wait for the primary's checkpoint", "err", err)
 	}
 }
 

@@ -34,7 +34,8 @@ func invalidatedMemberSlots(slots []postgres.Slot, members []cluster.Member) (na
 
 // MaintainSlots checks and repairs the replication slots of the probed server. previous holds the slots of the last sample.
 func (m *Manager) MaintainSlots(ctx context.Context, p postgres.Probe, previous, current []postgres.Slot) {
-	problem := idleSlotsError(m.n.Config.Name, current, p.DiskTotal, m.n.World().Members, p.Kind == postgres.Primary)
+	others, problem := m.keepWALForCopies(ctx, p, current)
+	problem = errors.Join(problem, idleSlotsError(m.n.Config.Name, others, p.DiskTotal, m.n.World().Members, p.Kind == postgres.Primary))
 	if p.Kind == postgres.Primary {
 		problem = errors.Join(problem, m.dropInvalidatedSlots(ctx, current))
 	}

@@ -204,6 +204,7 @@ type patroniObservation struct {
 	quorumFor  time.Duration          // how long etcd has answered this node continuously
 	hung       bool                   // PostgreSQL hangs
 	starved    bool                   // Patroni waits for CPU time
+	copying    bool                   // or rewinding
 	remote     bool                   // outside the active site
 	lastExit   *supervisor.ExitStatus // of the previous process, if any
 }
@@ -256,6 +257,8 @@ func decidePatroni(o patroniObservation) (bool, string) {
 		return false, "Patroni is waiting for CPU time"
 	case o.hung:
 		return false, "Patroni is waiting for PostgreSQL, which hangs"
+	case o.copying: // its loop may wait for the disk; the supervisor's health check ends a real hang
+		return false, "a restart would discard the running copy"
 	}
 	return true, fmt.Sprintf("Patroni has not renewed its session for %s, with a loop_wait of %s", o.leaseAge, o.loopWait)
 }

@@ -33,6 +33,7 @@ func (k *Keeper) Feature(n *node.Node, syncFloating func() netip.Addr) ops.Featu
 			k.reaperJob(),
 			k.readersJob(),
 			k.backlogJob(),
+			k.replayMeterJob(),
 			k.sizesJob(),
 			k.overloadJob(),
 			k.poolerJob(),

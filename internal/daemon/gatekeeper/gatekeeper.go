@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -46,6 +47,9 @@ type Keeper struct {
 
 	announced  atomic.Pointer[announcedHold]
 	caughtUpAt atomic.Pointer[time.Time] // when CatchUp last returned
+
+	replayMeter    postgres.ReplayMeter
+	knownTransfers []netip.AddrPort // see transferClients
 
 	unblocking atomic.Bool // unblockPromotion runs
 	stalled    atomic.Bool // commits wait for a standby that makes no progress

@@ -235,6 +235,7 @@ func (r *reactor) newPatroniCheck(ctx context.Context) func() {
 		isSuspect := o.isLate() || st.Health.Err != "" // the supervisor needs the samples too
 		o.starved = isSuspect && r.g.host.Programs.SamplePatroniStarved()
 		o.lastExit = st.LastExit
+		o.copying = r.g.isReceivingTransfer()
 		if decideLeaseRenewal(o) && r.g.IsPrimary() {
 			renewPatroniLease(ctx, r.g.n)
 			o.leaseAge = 0

@@ -135,7 +135,8 @@ func (k *Keeper) reapDeadPeers(ctx context.Context) error {
 		}
 	}
 	limit := deadPeerTimeout(w.Settings.Profile)
-	killed, err := k.Kernel.KillMatching(ctx, ports, func(s kernel.Session) bool { return s.IsPeerDead(limit) })
+	isPausedTransfer := k.pausedTransfers(ctx)
+	killed, err := k.Kernel.KillMatching(ctx, ports, func(s kernel.Session) bool { return s.IsPeerDead(limit) && !isPausedTransfer(s) })
 	if killed > 0 {
 		k.n.Log.Info("closed sessions with unresponsive peers", "sessions", killed, "for", limit)
 	}

@@ -16,7 +16,9 @@ import (
 // A promotion replays all received WAL while no client can write. This file keeps that backlog small.
 
 const (
-	// maxReaderBacklog is how much WAL readers may hold back on a failover candidate: a few seconds of replay.
+	// maxReaderDelay is the replay time of the WAL that readers may hold back on a failover candidate.
+	maxReaderDelay = 5 * time.Second
+	// maxReaderBacklog takes a fast replica about that long. Its rate is unknown, because it never falls behind.
 	maxReaderBacklog = 256 << 20
 	// backlogCheckInterval applies while there is a backlog.
 	backlogCheckInterval = 100 * time.Millisecond
@@ -27,9 +29,10 @@ const (
 // backlogObservation is the input of decideUnblock.
 type backlogObservation struct {
 	backlog         uint64
-	candidate       bool // a failover could promote this replica
-	successor       bool // a switchover to this replica is in progress
-	primarySilent   bool // the primary neither renews its write lease nor sends WAL
+	replayTime      time.Duration // of the backlog; 0 if unknown
+	candidate       bool          // a failover could promote this replica
+	successor       bool          // a switchover to this replica is in progress
+	primarySilent   bool          // the primary neither renews its write lease nor sends WAL
 	delayConfigured bool
 }
 
@@ -42,7 +45,7 @@ func decideUnblock(o backlogObservation) string {
 	case !o.candidate, o.delayConfigured:
 	case o.primarySilent:
 		return "the primary does not answer, and this replica may have to take over"
-	case o.backlog > maxReaderBacklog:
+	case o.replayTime >= maxReaderDelay, o.backlog > maxReaderBacklog:
 		return reasonBacklog
 	}
 	return ""
@@ -69,6 +72,24 @@ func (t *conflictTimer) isDue(r postgres.Replay, reason string, now time.Time) b
 	}
 	t.since = now
 	return true
+}
+
+// replayMeterJob measures the rate of replay.
+func (k *Keeper) replayMeterJob() schedule.Job {
+	return schedule.Job{Name: "measure WAL replay", While: k.isInRecovery, Every: time.Second, Run: func(context.Context) error {
+		k.replayMeter.Add(k.host.Watcher.Latest())
+		return nil
+	}}
+}
+
+func (k *Keeper) isInRecovery() bool { return k.host.Watcher.Latest().Kind == postgres.Recovery }
+
+// ReplayLag returns how long a promotion would replay WAL, or 0 while replay keeps pace.
+func (k *Keeper) ReplayLag() time.Duration {
+	if !k.isInRecovery() {
+		return 0
+	}
+	return k.replayMeter.Lag()
 }
 
 // backlogJob carries out decideUnblock.
@@ -102,7 +123,7 @@ func (k *Keeper) observeBacklog(r postgres.Replay, receivedBefore uint64) backlo
 	s, view, prepared := k.Status(), k.n.World().View, k.caughtUpAt.Load()
 	self, _ := view.Member(k.n.Config.Name)
 	return backlogObservation{
-		backlog: r.Backlog(), delayConfigured: r.DelayConfigured,
+		backlog: r.Backlog(), replayTime: k.replayMeter.Estimate(r.Backlog()), delayConfigured: r.DelayConfigured,
 		candidate:     self.Tags["nofailover"] != true && (!view.Synchronous() || slices.Contains(view.Sync.Standbys, self.Name)),
 		successor:     prepared != nil && time.Since(*prepared) < switchover.HoldTimeout,
 		primarySilent: s.Quorum && s.Silent > s.Promise/2 && r.Received == receivedBefore,

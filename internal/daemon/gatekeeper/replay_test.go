@@ -17,6 +17,10 @@ func TestDecideUnblock(t *testing.T) {
 		{backlog: small, candidate: true, primarySilent: true}:   true,
 		{backlog: 100, candidate: true, primarySilent: true}:     false,
 		{backlog: small, successor: true, delayConfigured: true}: true,
+
+		{backlog: small, candidate: true, replayTime: time.Second}: false,
+		{backlog: small, candidate: true, replayTime: time.Minute}: true,
+		{backlog: small, replayTime: time.Minute}:                  false,
 	} {
 		if got := decideUnblock(o); (got != "") != want {
 			t.Errorf("%+v: reason %q, want one: %v", o, got, want)

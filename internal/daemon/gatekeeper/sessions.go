@@ -29,7 +29,7 @@ func (k *Keeper) beforeStop(ctx context.Context) error {
 	k.pauseBypass(ctx, stopNoticeDelay)
 	defer k.pauseBypass(ctx, stopNoticeDelay)
 	return k.withPostgres(ctx, func(c *pgx.Conn) error {
-		return errors.Join(k.quiesce(ctx, c), terminateLogicalSenders(ctx, c))
+		return errors.Join(terminateSessions(ctx, c, postgres.TerminateCopiesSQL), k.quiesce(ctx, c), terminateLogicalSenders(ctx, c))
 	})
 }
 

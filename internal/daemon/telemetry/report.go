@@ -121,6 +121,7 @@ func (t *Telemetry) reportDataNode(ctx context.Context, r *api.Report) {
 	}
 	if t.parts.Keeper.IsInstalled() {
 		r.Postgres = withProbe(r.Postgres, t.parts.Watcher.Latest())
+		r.Postgres.ReplaySeconds = int(t.parts.Keeper.ReplayLag() / time.Second)
 		r.Gate = t.parts.Keeper.Report(ctx)
 		r.Postgres.Usage = t.history.lastUsage()
 		var faults api.Conditions

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pgha/internal/base/procstat"
+	"pgha/internal/pg/pgwork"
 )
 
 // A late Patroni either hangs or waits for a CPU. A restart repairs the first, but prolongs the second: Patroni's start needs far more
@@ -70,7 +71,9 @@ func (m *Manager) SamplePatroniStarved() bool {
 	return decideStarved(h.samples)
 }
 
-// spareStarvedPatroni keeps the supervisor from killing a Patroni that fails its health checks for lack of CPU time.
+// spareStarvedPatroni keeps the supervisor from killing a Patroni that fails its health checks for lack of CPU time, or while
+// the disk of its copy pauses.
 func (m *Manager) spareStarvedPatroni(unhealthyFor time.Duration) bool {
-	return unhealthyFor < maxStarvedFor && m.SamplePatroniStarved()
+	isCopying := m.n.Work(m.n.Config.Name).Kind == pgwork.Transfer
+	return unhealthyFor < maxStarvedFor && (isCopying || m.SamplePatroniStarved())
 }

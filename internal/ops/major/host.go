@@ -19,6 +19,7 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -195,11 +196,20 @@ func (u *Upgrader) hasMarker(dir string) bool {
 // removeDataDir deletes a data directory, which may hold terabytes.
 func (u *Upgrader) removeDataDir(dir string) error {
 	defer u.host.AllowLongPass()()
-	return deleteDataDir(dir)
+	return patroni.DeleteData(dir, func() error { return fsx.RemoveAll(dir) })
 }
 
-func deleteDataDir(dir string) error {
-	return patroni.DeleteData(dir, func() error { return fsx.RemoveAll(dir) })
+// deleteWithProgress deletes a data directory, and reports each file as the progress of ctx.
+func deleteWithProgress(ctx context.Context, dir string) error {
+	return patroni.DeleteData(dir, func() error {
+		_ = filepath.WalkDir(dir, func(path string, entry os.DirEntry, err error) error { // RemoveAll reports what remains
+			if err == nil && entry.Type().IsRegular() && fsx.Remove(path) == nil {
+				stall.Advance(ctx)
+			}
+			return err
+		})
+		return fsx.RemoveAll(dir)
+	})
 }
 
 // removeIfMarked deletes a directory that was created for an abandoned upgrade.
@@ -287,7 +297,7 @@ func (u *Upgrader) halt(ctx context.Context, _ node.None) (out HaltResult, err e
 	if nodeMode == modeRunning || c.Phase == phasePrepare {
 		return out, cluster.Errorf(cluster.CodeConflict, "no upgrade requires stopping PostgreSQL on %s", u.n.Config.Name)
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ops.HaltTimeout)
+	ctx, cancel := u.n.WhileWorking(context.WithoutCancel(ctx), ops.HaltTimeout, u.n.Config.Name)
 	defer cancel()
 	u.downtime.Hold(true)
 	if nodeMode == modePostgresOnly {
@@ -313,15 +323,21 @@ func (u *Upgrader) halt(ctx context.Context, _ node.None) (out HaltResult, err e
 
 // waitForReplay waits until a replica of a stopped primary has replayed all received WAL.
 func (u *Upgrader) waitForReplay(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	ctx, cancel := stall.WithLimit(ctx, time.Minute)
 	defer cancel()
 	conn, err := u.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return // the checkpoint comparison catches any lag
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	var previous, replayed string
 	poll.Holds(ctx, 20*time.Millisecond, 0, func() (done bool) {
-		err := conn.QueryRow(ctx, "SELECT NOT pg_is_in_recovery() OR pg_last_wal_replay_lsn() >= pg_last_wal_receive_lsn() AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver)").Scan(&done)
+		err := conn.QueryRow(ctx, `SELECT pg_last_wal_replay_lsn()::text, NOT pg_is_in_recovery()
+OR pg_last_wal_replay_lsn() >= pg_last_wal_receive_lsn() AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver)`).Scan(&replayed, &done)
+		if replayed != previous {
+			previous = replayed
+			stall.Advance(ctx)
+		}
 		return done || err != nil
 	})
 }

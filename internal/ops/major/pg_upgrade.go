@@ -547,7 +547,7 @@ func (u *Upgrader) removeOldVersion(ctx context.Context, req Request) (none node
 	if err := pgtool.KillAllIn(ctx, old); err != nil {
 		return none, err
 	}
-	if err := deleteDataDir(old); err != nil {
+	if err := deleteWithProgress(ctx, old); err != nil {
 		return none, fmt.Errorf("remove the data of PostgreSQL %d: %w", c.From, err)
 	}
 	if parent := filepath.Dir(old); filepath.Base(parent) == strconv.Itoa(c.From) {

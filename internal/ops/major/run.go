@@ -363,7 +363,7 @@ func (u *Upgrader) switchSystemID(ctx context.Context, from phase, oldID, newID 
 
 // abortAndWait aborts the upgrade, unless the new version has started, and waits for the old version to serve.
 func (u *Upgrader) abortAndWait(ctx context.Context, run *ops.Run, cause error) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Minute)
+	ctx, cancel := u.n.WhileWorking(context.WithoutCancel(ctx), 3*time.Minute)
 	defer cancel()
 	if err := u.abort(ctx, api.OneLine(cause.Error())); err != nil {
 		return err
@@ -386,7 +386,8 @@ func (u *Upgrader) abortAndWait(ctx context.Context, run *ops.Run, cause error) 
 // waitForCompletion reports progress until the upgrade or rollback ends, or this daemon must restart.
 func (u *Upgrader) waitForCompletion(ctx context.Context, run *ops.Run, out *api.MajorResult) error {
 	run.SaveResumePoint(api.MajorResult{From: out.From, To: out.To})
-	err := ops.Yielding(ctx, run, func() error { return u.watchPhases(ctx, run, out) })
+	watch := func(ctx context.Context) error { return u.watchPhases(ctx, run, out) }
+	err := ops.Yielding(ctx, run, func() error { return ops.WhileCopying(ctx, u.n, run, u.n.DataNodes(), watch) })
 	if err == nil && out.Again {
 		run.ResumeAfterRestart()
 	}

@@ -66,15 +66,15 @@ var (
 	// InstallTask installs the target version next to the running version.
 	InstallTask = node.Task[Request, node.None]{Name: "install-major", Timeout: 30 * time.Minute, Urgent: true}
 	// RehearseTask rehearses the upgrade on the primary's host without an outage.
-	RehearseTask = node.Task[Request, RehearsalResult]{Name: "rehearse-major", Timeout: 30 * time.Minute, Urgent: true}
+	RehearseTask = node.Task[Request, RehearsalResult]{Name: "rehearse-major", StallLimit: 30 * time.Minute, Urgent: true}
 	// WaitPreparedTask returns when the node has applied the preparation phase.
 	WaitPreparedTask = node.Task[node.None, node.None]{Name: "ready-for-major", Timeout: time.Minute, Urgent: true}
 	// HaltTask stops PostgreSQL and returns its last checkpoint.
-	HaltTask = node.Task[node.None, HaltResult]{Name: "halt-for-major", Timeout: ops.HaltTimeout + time.Minute, Urgent: true}
+	HaltTask = node.Task[node.None, HaltResult]{Name: "halt-for-major", StallLimit: ops.HaltTimeout + time.Minute, Urgent: true}
 	// LinkTask runs pg_upgrade --link.
-	LinkTask = node.Task[node.None, LinkResult]{Name: "link-major", Timeout: time.Hour, Urgent: true}
+	LinkTask = node.Task[node.None, LinkResult]{Name: "link-major", StallLimit: time.Hour, Urgent: true}
 	// RemoveOldTask deletes the old version's data and packages.
-	RemoveOldTask = node.Task[Request, node.None]{Name: "forget-major", Timeout: 30 * time.Minute, Urgent: true}
+	RemoveOldTask = node.Task[Request, node.None]{Name: "forget-major", StallLimit: 30 * time.Minute, Urgent: true}
 )
 
 // Request names the source and target versions for a task.

@@ -35,7 +35,8 @@ func unfinishedCopy(n *node.Node, finish afterCopy) func(*api.ReinitResult) *ops
 			return nil
 		}
 		return &ops.Unfinished{Watches: true, Delay: ops.CommandDelay, Run: func(ctx context.Context, run *ops.Run) (any, error) {
-			if err := ops.Yielding(ctx, run, func() error { return awaitCopied(ctx, n, run, *begun) }); err != nil {
+			wait := func(ctx context.Context) error { return awaitCopied(ctx, n, run, *begun) }
+			if err := followCopy(ctx, n, run, begun.Node, wait); err != nil {
 				return nil, err
 			}
 			return finish(ctx, n, run, *begun)

@@ -99,7 +99,24 @@ func openCopySource(ctx context.Context, n *node.Node, req api.ReinitRequest) (s
 	return s, err
 }
 
-func (s copySource) close(ctx context.Context) { _ = s.conn.Close(context.WithoutCancel(ctx)) }
+// inspect reports the progress of the copy to m. It replaces a session that a pause of the network has ended.
+func (s *copySource) inspect(ctx context.Context, n *node.Node, m cluster.Member, progress *copyProgress) error {
+	ctx, cancel := context.WithTimeout(ctx, n.TimeoutFor(s.Leader, 10*time.Second))
+	defer cancel()
+	if s.conn.IsClosed() {
+		conn, err := n.ConnectPostgres(ctx, s.primary, "postgres")
+		if err != nil {
+			return err
+		}
+		s.conn = conn
+	}
+	progress.report(ctx, s.conn, m)
+	// The old slot may have been invalidated, which makes it useless to the copy.
+	_, err := postgres.DropLostSlots(ctx, s.conn, []string{patroni.SlotName(m.Name)})
+	return err
+}
+
+func (s *copySource) close(ctx context.Context) { _ = s.conn.Close(context.WithoutCancel(ctx)) }
 
 // reinit replaces a replica's data by a copy of the primary's.
 func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitRequest) (api.ReinitResult, error) {
@@ -161,8 +178,8 @@ func copyPrimary(ctx context.Context, n *node.Node, op *ops.Run, checked string,
 	op.IfAborted("%s continues to copy from %s in the background: pgha status; %s", req.Node, from.Leader, describeOldData(r.Aside))
 	op.NeedsNodes(req.Node)
 	op.SaveResumePoint(r)
-	err = ops.Yielding(ctx, op, func() error {
-		if err := watchCopy(ctx, n, op, from, m, before.PostmasterStart); err != nil {
+	err = followCopy(ctx, n, op, req.Node, func(ctx context.Context) error {
+		if err := watchCopy(ctx, n, op, &from, m, before.PostmasterStart); err != nil {
 			return err
 		}
 		if err := integrity.RecordCopy(ctx, n, req.Node, from.Leader); err != nil {
@@ -177,6 +194,11 @@ func copyPrimary(ctx context.Context, n *node.Node, op *ops.Run, checked string,
 		op.Report("remove the old data when you are sure: rm -r %s on %s", r.Aside, req.Node)
 	}
 	return r, nil
+}
+
+// followCopy runs a wait for the copy on a node. The wait gives way to a failover, and ends if the copy keeps failing.
+func followCopy(ctx context.Context, n *node.Node, op *ops.Run, name string, wait func(context.Context) error) error {
+	return ops.Yielding(ctx, op, func() error { return ops.WhileCopying(ctx, n, op, []string{name}, wait) })
 }
 
 func oldDataSuffix(path string) string {
@@ -232,7 +254,7 @@ func (p *copyProgress) report(ctx context.Context, primary *pgx.Conn, m cluster.
 }
 
 // watchCopy reports progress until PostgreSQL has started from the copy.
-func watchCopy(ctx context.Context, n *node.Node, steps *ops.Run, from copySource, m cluster.Member, previousStart string) error {
+func watchCopy(ctx context.Context, n *node.Node, steps *ops.Run, from *copySource, m cluster.Member, previousStart string) error {
 	steps.Report("%s: copying the data of %s", m.Name, from.Leader)
 	progress, state := newCopyProgress(steps), ""
 	for {
@@ -246,11 +268,9 @@ func watchCopy(ctx context.Context, n *node.Node, steps *ops.Run, from copySourc
 			state = st.State
 			steps.Report("%s: %s", m.Name, state)
 		}
-		// The old slot may have been invalidated, which makes it useless to the copy.
-		if _, err := postgres.DropLostSlots(ctx, from.conn, []string{patroni.SlotName(m.Name)}); err != nil {
-			n.Log.Debug("cannot look at the slot of a new copy", "node", m.Name, "err", err)
+		if err := from.inspect(ctx, n, m, progress); err != nil {
+			n.Log.Debug("cannot look at the source of a copy", "node", m.Name, "err", err)
 		}
-		progress.report(ctx, from.conn, m)
 		l, err := n.Leadership(ctx)
 		if err == nil && l.Serving() != "" && l.Serving() != from.Leader {
 			return fmt.Errorf("%s has taken over from %s, from which %s was copying: Patroni restarts the copy automatically, "+

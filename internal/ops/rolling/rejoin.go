@@ -16,7 +16,6 @@ const (
 	rejoinInterval = 5 * time.Second
 	// rejoinRetryDelay follows a refusal, for example for lack of disk space. The status advises pgha reinit meanwhile.
 	rejoinRetryDelay = 10 * time.Minute
-	rejoinTimeout    = 24 * time.Hour
 )
 
 // missingWALPattern matches the errors of a replica that lacks a part of the WAL. After a rewind, its own segments fill that gap.
@@ -40,7 +39,7 @@ func rejoinJob(n *node.Node, runner *ops.Runner, primaryTimeline func() int) sch
 			if ops.CheckUnlocked(ctx, n) != nil {
 				break
 			}
-			req := api.OperationRequest{ID: "rejoin", Actor: api.ActorPgha, Timeout: rejoinTimeout}
+			req := api.OperationRequest{ID: "rejoin", Actor: api.ActorPgha}
 			_, err := ops.RunUnattended(ctx, runner, api.OpReinit, api.ReinitRequest{Node: name}, req) // the runner records a failure
 			notBefore[name] = time.Now().Add(rejoinRetryDelay)
 			return err // the other reports are old by now

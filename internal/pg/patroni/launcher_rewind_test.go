@@ -129,8 +129,63 @@ print(runner.last_error)
 
 func TestLauncherKillsHungTransfers(t *testing.T) {
 	runLauncherScript(t, hungTransfers, "\norphan -9 other None\n",
-		"\nstatus: the last copy from the primary failed and is retried: error: True\n",
+		"\nstatus: the last copy from the primary failed and is retried (attempt 1): error: True\n",
 		"\npg_rewind made no progress for 1 s\n")
+}
+
+// idleTransfers counts the seconds, which take no time, until the watchdog kills a process that does nothing.
+const idleTransfers = `
+import os
+from pathlib import Path
+from unittest.mock import Mock
+import pgha_transfer
+top = Path(sys.argv[1])
+os.environ['PGHA_SOCKET'] = str(top / 'socket')
+pgha_transfer.kill_transfers = Mock()
+
+def case(name, each_second):
+    runner, child, seconds = Mock(stall=''), Mock(), []
+    runner._process.children = lambda: [child]
+    def wait(_):
+        seconds.append(1)
+        child.io_counters().write_chars = len(seconds)
+        each_second(runner, len(seconds))
+        return runner.stall or len(seconds) > 900
+    pgha_transfer.watch(runner, str(top), Mock(wait=wait))
+    print(name + ':', len(seconds) // 10 * 10 if runner.stall else 'lives')
+
+case('only WAL arrives', lambda runner, second: None)
+case('slow checkpoint', lambda runner, second: second % 100 or (top / 'primary-checkpoint').write_text(str(second)))
+case('stuck checkpoint', lambda runner, second: None)
+case('no primary', lambda runner, second: setattr(runner.ha.cluster, 'leader', None))
+case('new primary', lambda runner, second: setattr(runner.ha.cluster.leader, 'name', 'n3'))
+(top / 'backup_manifest.tmp').touch()
+case('WAL after the last file', lambda runner, second: None)
+`
+
+func TestLauncherWaitsForSlowTransfers(t *testing.T) {
+	runLauncherScript(t, idleTransfers, "\nonly WAL arrives: 300\n", "\nslow checkpoint: lives\n", "\nstuck checkpoint: 300\n",
+		"\nno primary: 300\n", "\nnew primary: 10\n", "\nWAL after the last file: lives\n")
+}
+
+const branchPoints = `
+from pgha_diverged import decide_branch_point
+for name, local, primary, want in (
+        ('both left at one point', [(1, 50)], [(1, 50)], 50),
+        ('the primary left later', [(1, 20), (2, 50)], [(1, 20), (2, 70), (4, 90)], 50),
+        ('the primary left earlier', [(1, 50)], [(1, 40)], 0),
+        ('a restore went back', [(1, 50)], [(1, 50), (3, 40)], 0),
+        ('another parent', [(1, 20), (2, 50)], [(1, 20), (3, 50)], 0),
+        ('a parent of another origin', [(1, 20), (2, 50)], [(1, 10), (2, 50)], 0),
+        ('two timelines of its own', [(1, 20), (2, 50)], [(1, 20)], 0),
+        ('unknown history', [(1, 50)], [], 0),
+        ('a placeholder', [], [(1, 50)], 0)):
+    assert decide_branch_point(local, primary) == want, name
+print('checked')
+`
+
+func TestLauncherFindsStartOfAbandonedTimeline(t *testing.T) {
+	runLauncherScript(t, branchPoints, "\nchecked\n")
 }
 
 const skippedTimelines = `

@@ -1,0 +1,22 @@
+package databases
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"pgha/internal/pg/postgres"
+)
+
+func TestWALNeedError(t *testing.T) {
+	for need, want := range map[postgres.WALNeed]string{
+		{}:                                 "<nil>",
+		{Bytes: 1 << 40, Limit: -1}:        "<nil>",
+		{Bytes: 400 << 20, Limit: 1 << 30}: "<nil>",
+		{Bytes: 600 << 20, Limit: 1 << 30}: "max_slot_wal_keep_size = '2048MB'",
+	} {
+		if got := fmt.Sprint(walNeedError("n2", need)); !strings.Contains(got, want) {
+			t.Errorf("%+v: got %q, want %q", need, got, want)
+		}
+	}
+}
