@@ -22,7 +22,7 @@ func TestReplayMeter(t *testing.T) {
 		"burst an hour ago":       {phases: []phase{{1, 900, 0}, {3700, 0, 100}}},
 		"slow after a burst":      {phases: []phase{{1, 7100, 0}, {99, 0, 100}}, lag: 60, estimate: 10},
 		"slower than the primary": {phases: []phase{{40, 200, 100}}, lag: 40, estimate: 10},
-		"switched segment":        {phases: []phase{{20, 200, 100}, {1, 900, 900}, {2, 200, 100}}, lag: 22, estimate: 10},
+		"switched segment":        {phases: []phase{{40, 200, 100}, {1, 900, 900}, {2, 200, 100}}, lag: 42, estimate: 10},
 	} {
 		var meter ReplayMeter
 		var highest time.Duration
