@@ -49,6 +49,8 @@ func TestTaskAbandonsUnresponsiveHost(t *testing.T) {
 		{"it is gone before it is asked", false, 0, forever, ErrUnresponsive, 40 * time.Second},
 		{"it is lost at its work", false, time.Minute, forever, ErrUnresponsive, time.Minute + 40*time.Second},
 		{"it stands still for a while", false, time.Minute, 20 * time.Second, nil, time.Hour},
+		{"it pauses for a minute in long work", false, 10 * time.Minute, 70 * time.Second, nil, time.Hour},
+		{"it is lost in long work", false, 10 * time.Minute, forever, ErrUnresponsive, 12 * time.Minute},
 		{"it does so where others wait", true, time.Minute, 20 * time.Second, ErrUnresponsive, time.Minute + 15*time.Second},
 		{"only for a moment", true, time.Minute, 5 * time.Second, nil, time.Hour},
 	} {

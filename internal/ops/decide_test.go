@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/stall"
 	"pgha/internal/node"
 )
 
@@ -24,6 +25,7 @@ func TestDecideState(t *testing.T) {
 		{failure, nil, api.OperationFailed},
 		{failure, ErrInterrupted, api.OperationCanceled},
 		{failure, fmt.Errorf("%w within 1s", errTimeout), api.OperationCanceled},
+		{failure, stall.ErrStalled, api.OperationFailed},
 		{failure, errRequestGone, api.OperationCanceled},
 		{node.ErrUnresponsive, ErrInterrupted, api.OperationCanceled},
 		{failure, errDaemonStops, api.OperationInterrupted},

@@ -22,7 +22,7 @@ func TestReadPIDFile(t *testing.T) {
 		wantErr    bool
 	}{
 		{name: "complete", text: "4711\n/data\n1700000000\n5442\n/run/x\n*\n  5432001     32771\nready   \n",
-			want: PIDFile{PID: 4711, Start: 1700000000, HasShm: true, ShmKey: 5432001, ShmID: 32771}},
+			want: PIDFile{PID: 4711, Start: 1700000000, HasShm: true, ShmKey: 5432001, ShmID: 32771, Ready: true}},
 		{name: "negative key", text: "4711\n/data\n1700000000\n5442\n\n\n18446744073709551615         7\n",
 			want: PIDFile{PID: 4711, Start: 1700000000, HasShm: true, ShmKey: -1, ShmID: 7}},
 		{name: "before its shared memory", text: "4711\n/data\n1700000000\n5442\n/run/x\n", want: PIDFile{PID: 4711, Start: 1700000000}},

@@ -3,11 +3,13 @@ package nextstep
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"pgha/api"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/datacheck"
+	"pgha/internal/pg/pgwork"
 )
 
 func healthyFacts() Facts {
@@ -52,6 +54,14 @@ func TestDecide(t *testing.T) {
 			"start_host n2; run n1 pgha member remove n2"},
 		"the replica is starting": {func(f *Facts, _, n2 member) { losePrimary(f); n2.Postgres = "" },
 			"start_host n1; wait; repair_host n2"},
+		"the replica recovers slowly": {func(f *Facts, _, n2 member) {
+			losePrimary(f)
+			n2.Postgres, n2.Work = "", pgwork.Work{Kind: pgwork.Recovery, Steps: 9, Elapsed: time.Hour}
+		}, "wait; start_host n1"},
+		"its recovery is stuck": {func(f *Facts, _, n2 member) {
+			losePrimary(f)
+			n2.Postgres, n2.Work = "", pgwork.Work{Kind: pgwork.Recovery, Steps: 9, Elapsed: time.Hour, Idle: time.Minute}
+		}, "start_host n1; wait; repair_host n2"},
 		"the replica cannot start": {func(f *Facts, _, n2 member) { losePrimary(f); n2.Postgres, n2.StartFailure = "", "PANIC" },
 			"start_host n1; repair_host n2; run n2 pgha restore --to latest"},
 		"no data, in maintenance": {func(f *Facts, _, n2 member) {
