@@ -28,8 +28,9 @@ type Meter struct {
 
 // Work is what processes did between two samples.
 type Work struct {
-	Advanced bool
-	Written  uint64 // bytes
+	Advanced     bool
+	WaitsForDisk bool
+	Written      uint64 // bytes
 }
 
 // Sample compares the processes with the previous call. A new process counts from its second sample, so a crash loop is no work.
@@ -44,6 +45,7 @@ func (m *Meter) Sample(pids []int) (work Work) {
 			activity.Bytes = activity.Written + activity.Fetched
 		}
 		current[pid] = activity
+		work.WaitsForDisk = work.WaitsForDisk || activity.State == 'D'
 		if before, isKnown := m.last[pid]; isKnown && activity.Written >= before.Written {
 			work.Advanced = work.Advanced || activity.AdvancedSince(before)
 			work.Written += activity.Written - before.Written

@@ -145,6 +145,9 @@ func stoppedServers(o observation, f nextstep.Facts) (out api.Conditions) {
 		if steps := nextstep.ForMember(f, m); len(steps) > 1 {
 			remedy += "; " + steps[1:].String()
 		}
+		if m.IsWorking(m.Work.Kind) && m.StartFailure == "" {
+			remedy = "wait for its " + string(m.Work.Kind)
+		}
 		if o.paused { // a paused Patroni starts nothing
 			remedy = "pgha resume starts it"
 		}

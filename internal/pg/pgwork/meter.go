@@ -39,7 +39,8 @@ func (m *Meter) Sample(dataDir string, patroniPID int, now time.Time) Work {
 		m.advanced = now
 	}
 	m.work.Elapsed, m.work.Idle = now.Sub(m.began), now.Sub(m.advanced)
-	if busy.kind == "" || busy.mayRest && (m.work.Steps == 0 || m.work.Idle > quietTime) {
+	rests := m.work.Steps == 0 || m.work.Idle > quietTime && !done.WaitsForDisk
+	if busy.kind == "" || busy.mayRest && rests {
 		m.work.Steps, m.work.Written = 0, 0
 		m.began = now
 		return Work{}
