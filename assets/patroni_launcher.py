@@ -41,6 +41,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from typing import Any, Callable, NamedTuple, Optional, Union
 
@@ -51,6 +52,10 @@ STANDBYS_FIXED_IN = (3, 1, 2)
 
 # The name that pgha writes to the sync key when the synchronous standby is uncertain.
 UNKNOWN_STANDBY = '.'
+# The values of synchronous_standby_names without a standby: patroni.AbsentStandby and postgres.StandInSetting.
+ABSENT_STANDBY, STAND_IN = '"pgha strict mode"', '"pgha stand-in"'
+# The checkpointer reaches these wait events only with all settings applied.
+CHECKPOINTER_PAUSES = ('CheckpointerMain', 'CheckpointWriteDelay')
 
 
 def refuse(reason):
@@ -211,6 +216,12 @@ def sleep_count(pid: int) -> Optional[int]:
     return int(status['voluntary_ctxt_switches']) if asleep else None
 
 
+def stand_in_counts(postgresql: Any) -> bool:
+    """Reports whether the stand-in's WAL sender has yet to load a setting that no longer names it."""
+    sql = 'SELECT 1 FROM pg_catalog.pg_stat_replication WHERE application_name = %s AND sync_priority > 0'
+    return bool(list(postgresql.query(sql, STAND_IN.strip('"'))))
+
+
 def commits_wait(postgresql: Any, seconds: float = 0.5) -> bool:
     """Reports whether all future commits wait for the configured standbys.
 
@@ -230,8 +241,8 @@ def commits_wait(postgresql: Any, seconds: float = 0.5) -> bool:
             # An unchanged count proves that it slept throughout the query.
             before = sleep_count(checkpointer)
             wait_events = query_activity('wait_event', 'checkpointer')
-            if before and wait_events[0] in ('CheckpointerMain', 'CheckpointWriteDelay') and sleep_count(checkpointer) == before:
-                return True
+            if before and wait_events[0] in CHECKPOINTER_PAUSES and sleep_count(checkpointer) == before:
+                return not stand_in_counts(postgresql)
             time.sleep(0.01)
         reason = 'the checkpointer is busy'
     except (OSError, LookupError, ValueError) as e:  # a process has just exited
@@ -310,18 +321,45 @@ def patch_sync_replication() -> None:
     ha.Ha.process_sync_replication = with_sync_key_deleted_first(ha.Ha.process_sync_replication)
 
 
-def enforce_strict_mode() -> None:
-    """In pgha's strict mode, never leaves synchronous_standby_names empty: it names a standby that cannot exist instead.
-    Replicas get that value too, so commits wait from the first moment after a promotion."""
+def needs_stand_in(server: Any, written: Optional[str], seconds: float = 0.1) -> bool:
+    """Reports whether commits would still wait with an empty synchronous_standby_names, because the checkpointer is too busy to
+    load it. A wrong answer only delays commits until the next cycle."""
+    sql = """SELECT pid, wait_event, EXISTS (SELECT FROM pg_catalog.pg_stat_activity WHERE wait_event = 'SyncRep')
+        FROM pg_catalog.pg_stat_activity WHERE backend_type = 'checkpointer'"""
+    owns_session = threading.current_thread() is threading.main_thread()  # the other threads start and stop the server
+    if not owns_session or server.state != 'running' or server.role not in ('master', 'primary'):
+        return False
+    end = time.monotonic() + seconds
+    try:
+        while True:
+            (pid, wait_event, has_waiters), = server._query(sql)  # query() would retry for seconds after a crash
+            if not (written or has_waiters) or wait_event in CHECKPOINTER_PAUSES and sleep_count(pid):
+                return False
+            if time.monotonic() >= end:
+                return True
+            time.sleep(0.02)
+    except Exception as e:  # Patroni's own queries deal with a failed server
+        logger.debug('pgha: cannot observe the checkpointer: %r', e)
+        return written == STAND_IN
+
+
+def replace_empty_standby_names() -> None:
+    """Chooses synchronous_standby_names while Patroni wants no standby.
+
+    Strict mode names a standby that cannot exist. Replicas get that value too, so commits wait from the first moment after a
+    promotion. Otherwise a primary with a busy checkpointer names pgha's stand-in, which confirms every commit.
+    """
     from patroni.postgresql.config import ConfigHandler
     from patroni import ha
-    key, absent = 'synchronous_standby_names', '"pgha strict mode"'  # patroni.AbsentStandby
+    key = 'synchronous_standby_names'
     write, cycle = ConfigHandler.write_postgresql_conf, ha.Ha.run_cycle
 
     def wanted(config: Any, names: Optional[str]) -> Optional[str]:
-        if names and names != absent:
+        if names and names not in (ABSENT_STANDBY, STAND_IN):
             return names
-        return absent if config.get('pgha_strict') else None
+        if config.get('pgha_strict'):
+            return ABSENT_STANDBY
+        return STAND_IN if needs_stand_in(config._postgresql, written_standby_names(config._postgresql_conf)) else None
 
     def write_postgresql_conf(self: Any, configuration: Any = None) -> None:
         configuration = (configuration or self._server_parameters).copy()
@@ -339,7 +377,7 @@ def enforce_strict_mode() -> None:
                     server.config.write_postgresql_conf()
                     server.reload()
                 except OSError as e:  # the next cycle tries again
-                    logger.warning('pgha: cannot apply the setting strict: %r', e)
+                    logger.warning('pgha: cannot change %s: %r', key, e)
         return cycle(self)
 
     ConfigHandler.write_postgresql_conf, ha.Ha.run_cycle = write_postgresql_conf, run_cycle
@@ -953,7 +991,7 @@ PATCHES = (
     Patch('pgha_slots.pause_after_failed_login', 'retries a failed login without a pause'),
     Patch('pgha_keepalive.install', 'needs a TLS handshake for each health check'),
     Patch(patch_sync_replication),
-    Patch(enforce_strict_mode),
+    Patch(replace_empty_standby_names),
     Patch(keep_clients_slots),
     Patch(advance_wal_at_promotion),
     Patch(keep_slots_in_maintenance),

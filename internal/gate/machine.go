@@ -120,8 +120,8 @@ func (m *Machine) SetLocal(l LocalState) {
 		case l.Process == Recovery && (m.wasPrimary || m.local.Process == Gone || m.local.Process == Starting):
 			// PostgreSQL was demoted or restarted, and may be promoted again.
 			m.wasPrimary, m.ownedAt = false, l.At
-		case l.Process == Recovery && l.Replayed > m.local.Replayed:
-			m.ownedAt = l.At // replay of received WAL must finish first
+		case l.Process == Recovery && (l.Replayed > m.local.Replayed || l.PromotionAdvanced):
+			m.ownedAt = l.At // PostgreSQL first replays the received WAL and deletes its recycled segments
 		case l.Process == Recovery && m.view.Record.State == Closed && l.At.Sub(m.ownedAt) >= 6*m.timers.RemedyDelay:
 			m.ownedAt = l.At // no other node took the released gate: retry
 		}

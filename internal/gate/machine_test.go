@@ -324,3 +324,22 @@ func TestAbandonedPromotionIsRetried(t *testing.T) {
 		t.Errorf("it is not admitted then: %s", reason)
 	}
 }
+
+func TestPromotionIsLimitedByProgress(t *testing.T) {
+	m, _, now := newOwnerMachine(Promoting, Recovery)
+	m.view.HasSuccessor = true
+	for _, step := range []struct {
+		seconds  int
+		advances bool
+		want     remedy
+	}{{600, true, remedyNone}, {3, false, remedyRestartPatroni}, {6, false, remedyAbandonPromotion}} {
+		for range step.seconds {
+			now = now.Add(time.Second)
+			m.SetLocal(LocalState{At: now, Process: Recovery, PatroniUp: true, PromotionAdvanced: step.advances})
+		}
+		o := m.observe(now)
+		if got, _ := decideRemedy(o, 0, 0); got != step.want || (releaseReason(o) != "") != (got == remedyAbandonPromotion) {
+			t.Errorf("%+v: remedy %q, release %q", step, got, releaseReason(o))
+		}
+	}
+}

@@ -199,6 +199,8 @@ type LocalState struct {
 	PatroniUp bool
 	// PatroniStarved is set if Patroni waits for CPU time during a promotion.
 	PatroniStarved bool
+	// PromotionAdvanced is set if the startup process has just worked with its disk during a promotion.
+	PromotionAdvanced bool
 	// Stopping is set if this node is stopping or leaving the cluster.
 	Stopping bool
 }

@@ -23,6 +23,7 @@ import (
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
+	"pgha/internal/pg/postgres"
 	"pgha/tests/clustertest"
 	"pgha/tests/lab"
 	"pgha/tests/testbed"
@@ -339,7 +340,7 @@ func (r *testRig) login(t *testing.T, user string) error {
 func (r *testRig) testAsyncReplication(t *testing.T, w *testbed.Writer) {
 	r.setConfig(t, "set", "--json", "--yes", "async=on")
 	s := r.AwaitStatus(t, "n1", "asynchronous replication", func(s api.Status) bool { return s.Promise.Mode == "async" && s.Leader != "" })
-	if got := r.showParameter(t, s.Leader, "synchronous_standby_names"); got != "" {
+	if got := r.showParameter(t, s.Leader, "synchronous_standby_names"); got != "" && got != postgres.StandInSetting {
 		t.Errorf("commits still wait for %s", got)
 	}
 	// Create a running replica that barely lags but does not stream. With the startup process frozen, the WAL receiver is not restarted.

@@ -70,8 +70,11 @@ func (h health) conditions(node string, p postgres.Probe) api.Conditions {
 	}
 	// Samples have the time of the preceding probe, so two intervals can appear a little short.
 	if waited := (h.at - h.commitSeenAt).Round(time.Second); p.SyncWaiting > 0 && waited >= commitStuckAfter {
-		add(api.CodeCommitWait, true, "check the replica and its network: pgha logs postgres, on the replica",
-			"a commit has waited %d s for a synchronous replica", waited/time.Second)
+		cause, remedy := "a synchronous replica", "check the replica and its network: pgha logs postgres, on the replica"
+		if p.StandbyNames == "" {
+			cause, remedy = "the end of a checkpoint", "wait for it; pgha logs, on "+node+", says why commits are not released earlier"
+		}
+		add(api.CodeCommitWait, true, remedy, "a commit has waited %d s for %s", waited/time.Second, cause)
 	}
 	if h.CronStopped && h.at-h.cronStoppedAt >= cronStoppedAfter {
 		add(api.CodeCronStopped, false, "pgha switchover, or pgha restart "+node, "the scheduler of pg_cron has stopped, so no job runs")

@@ -42,7 +42,7 @@ func TestPrimaryConditions(t *testing.T) {
 		"multixacts":       {h: sample{MultiXactAge: 2146e6}, want: "multixact ID", blocks: true},
 		"few slots":        {h: sample{Connections: 95, ClientSlots: 100}, want: "95 of 100"},
 		"no slots":         {h: sample{Connections: 100, ClientSlots: 100}, want: "100 of 100", blocks: true},
-		"stuck commit":     {h: sample{WaitingCommit: "a"}, want: "waited 15 s", blocks: true},
+		"stuck commit":     {h: sample{WaitingCommit: "a"}, want: "15 s for the end of a checkpoint", blocks: true},
 		"damaged page":     {h: sample{ChecksumFailures: 1}, want: "checksum"},
 		"lost slot":        {h: sample{LostSlot: "cdc"}, want: "slot cdc"},
 		"read-only server": {found: postgres.EffectiveSettings{Server: on, AlterSystem: on}, want: "ALTER SYSTEM RESET", blocks: true},

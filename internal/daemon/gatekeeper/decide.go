@@ -150,7 +150,7 @@ type standbyState struct {
 
 // observe processes a probe and returns an observation for each of the given synchronous standbys.
 func (s *standbyTracker) observe(p postgres.Probe, primary bool, standbys []string) map[string]standbyObservation {
-	if !primary || p.SyncWaiting == 0 {
+	if !primary || p.SyncWaiting == 0 || p.NamesStandIn {
 		s.since = 0
 	} else if s.since == 0 {
 		s.since = p.At

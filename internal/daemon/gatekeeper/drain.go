@@ -22,7 +22,7 @@ import (
 // during which clients can continue. See docs/architecture.md.
 
 const (
-	// plannedStopTimeout is how long Patroni may take to stop PostgreSQL. It writes a checkpoint first.
+	// plannedStopTimeout is how long Patroni may take to stop PostgreSQL, unless the checkpoint that it writes first advances.
 	plannedStopTimeout = switchover.CheckpointTimeout + switchover.HoldTimeout
 	// longTransaction is the age from which a transaction is drained before the hold, so that other clients need not wait for it.
 	longTransaction = 300 * time.Millisecond
@@ -42,6 +42,8 @@ const (
 type plannedStop struct {
 	drainTimeout time.Duration
 	startedAt    time.Time
+	expired      func() error // not nil once a stop can no longer be the announced one
+	forget       func()
 	syncFloating func() netip.Addr
 	heldAt       time.Time                             // valid once result is set
 	result       atomic.Pointer[switchover.HoldResult] // set once Patroni's hook has run
@@ -172,6 +174,8 @@ func (k *Keeper) PrepareStop(ctx context.Context, req switchover.HoldRequest, sy
 		return err
 	})
 	if err == nil {
+		validity, cancel := k.n.WhileWorking(context.Background(), plannedStopTimeout, k.n.Config.Name) // outlives the request
+		p.expired, p.forget = validity.Err, cancel
 		k.planned.Store(p)
 	}
 	return none, err
@@ -181,7 +185,7 @@ func (k *Keeper) PrepareStop(ctx context.Context, req switchover.HoldRequest, sy
 // unannounced stop is not delayed.
 func (k *Keeper) quiesce(ctx context.Context, c *pgx.Conn) error {
 	p := k.planned.Load()
-	if p == nil || p.result.Load() != nil || time.Since(p.startedAt) > p.drainTimeout+plannedStopTimeout || !k.Gate.Status().Self {
+	if p == nil || p.result.Load() != nil || p.expired() != nil || !k.Gate.Status().Self {
 		return nil
 	}
 	k.holdFloating(ctx, p)
@@ -297,6 +301,7 @@ func (k *Keeper) releaseConnections(ctx context.Context) error {
 func (k *Keeper) ReleaseHold(ctx context.Context) (switchover.HoldResult, error) {
 	var r switchover.HoldResult
 	if p := k.planned.Swap(nil); p != nil {
+		p.forget()
 		go k.releaseFloating(p)
 		if held := p.result.Load(); held != nil {
 			r = *held

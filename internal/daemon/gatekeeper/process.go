@@ -8,6 +8,7 @@ import (
 	"pgha/api"
 	"pgha/internal/gate"
 	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgwork"
 	"pgha/internal/pg/postgres"
 )
 
@@ -21,6 +22,7 @@ func (k *Keeper) forwardProbes(ctx context.Context) {
 	var lastReplicaProbe postgres.Probe
 	lastPrimary := k.loadLastPrimary()
 	var systemID string
+	var promotion pgwork.Promotion
 	pid := 0
 	lastAnswer := time.Now() // of a primary; reset in other states
 	k.host.Watcher.Follow(ctx, func(p postgres.Probe) {
@@ -46,6 +48,9 @@ func (k *Keeper) forwardProbes(ctx context.Context) {
 		}
 		if p.Kind == postgres.Recovery && k.Status().Self {
 			l.PatroniStarved = k.host.Programs.SamplePatroniStarved()
+			l.PromotionAdvanced = promotion.Advanced(p.PID, time.Now())
+		} else {
+			promotion = pgwork.Promotion{}
 		}
 		l.WAL, l.Acked = k.endOfWAL(p), acknowledgedLSN(p)
 		l.Process, l.WasPrimary = processState(p, lastPrimary)

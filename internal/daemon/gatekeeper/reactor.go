@@ -46,6 +46,7 @@ type reactor struct {
 func (r *reactor) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { r.watchStandbys(ctx) })
+	wg.Go(func() { r.watchStandIn(ctx) })
 	wg.Go(func() { r.afterEachProbe(ctx, r.newPatroniCheck(ctx)) })
 	wg.Go(func() { r.afterEachProbe(ctx, r.newPostgresCheck(ctx)) })
 	wg.Go(func() { r.afterEachProbe(ctx, r.newDiskCheck(ctx)) })
@@ -87,7 +88,7 @@ func (r *reactor) watchStandbys(ctx context.Context) {
 			standbys = v.Sync.Standbys
 		}
 		primary := p.Kind == postgres.Primary && r.gate.Status().Self
-		for name, o := range watch.observe(p, primary, standbys) {
+		for name, o := range watch.observe(p, primary, awaitedStandbys(p, v, standbys)) {
 			action, reason := decideStandbyLost(o)
 			r.applyStandbyAction(ctx, name, watch.byName[name], action, reason)
 		}
@@ -108,6 +109,17 @@ func (r *reactor) watchStandbys(ctx context.Context) {
 			}
 		}
 	})
+}
+
+// awaitedStandbys adds to the standbys in the sync key those that commits already wait for. A checkpoint keeps them out of the key.
+func awaitedStandbys(p postgres.Probe, v patroni.ClusterView, listed []string) []string {
+	awaited := slices.Clone(listed)
+	for _, m := range v.Members {
+		if !slices.Contains(listed, m.Name) && postgres.WaitsForStandby(p.StandbyNames, m.Name) {
+			awaited = append(awaited, m.Name)
+		}
+	}
+	return awaited
 }
 
 // forceSyncRecheck makes Patroni choose the synchronous standbys again and reconfigure PostgreSQL, unless the sync key has
@@ -396,7 +408,7 @@ func (r *reactor) newDiskCheck(ctx context.Context) func() {
 				notifiedAt = now
 				r.g.n.EmergencyEvent(api.EventRole, "switching over to %s: %s", candidate, reason)
 			}
-			ctx, cancel := context.WithTimeout(ctx, time.Minute)
+			ctx, cancel := r.g.n.WhileWorking(ctx, ops.QuickStallLimit)
 			defer cancel()
 			run := ops.NewLogReporter(r.g.n.Log, api.CodeDiskSwitchover.Title())
 			_, err := switchover.ExecuteUrgent(ctx, r.g.n, run, candidate)

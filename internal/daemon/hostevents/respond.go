@@ -140,10 +140,15 @@ func (r *responder) switchOver(ctx context.Context, notBefore time.Time) {
 			if l, err := n.Leadership(ctx); err != nil || l.Serving() != n.Config.Name {
 				return nil, err
 			}
+			if verdict := switchover.JudgeDeadline(ctx, n, notBefore); verdict != "" && time.Now().Before(notBefore) {
+				r.record("switching over before the host event; " + verdict)
+			}
+			ctx, cancel := n.WhileWorking(ctx, ops.QuickStallLimit) // leaves time for another attempt
+			defer cancel()
 			return switchover.ExecuteUrgent(ctx, n, run, "")
 		})
-	// The checkpoint gets half of the timeout.
-	timeout := min(max(time.Until(notBefore), shortNotice), switchover.CheckpointTimeout)
+	// The checkpoints get half of the timeout.
+	timeout := max(time.Until(notBefore), shortNotice)
 	req := api.OperationRequest{ID: "host-event", Actor: api.ActorPgha, Timeout: timeout}
 	if result := r.Runner.Do(ctx, spec, req, func(api.OperationLine) {}); result.Error != nil {
 		r.switchFailure, r.retryAt = result.Error.Error(), time.Now().Add(retryDelay)

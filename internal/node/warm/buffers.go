@@ -104,3 +104,12 @@ func (l *bufferList) refresh(ctx context.Context, now time.Time, connect func(co
 	}
 	return err
 }
+
+// CountDirtyPages returns the number of pages that a primary's next checkpoint must write. The caller must then close conn.
+func CountDirtyPages(ctx context.Context, conn *pgx.Conn) (count int64, err error) {
+	if _, err := conn.Exec(ctx, declareBuffersSQL); err != nil {
+		return 0, err
+	}
+	err = conn.QueryRow(ctx, "SELECT count(*) FROM (SELECT pg_temp.pgha_buffers() AS b) buffers WHERE (b).dirty").Scan(&count)
+	return count, err
+}

@@ -19,7 +19,7 @@ func Feature(n *node.Node, local *programs.Manager, runner *ops.Runner, primaryT
 		Operations: []ops.Spec{
 			ops.Resumable(ops.Long(reinitSpec, reinitCommand), unfinishedCopy(n, finishReinit)),
 			ops.Resumable(ops.Long(repairSpec, repairCommand), unfinishedCopy(n, finishRepair)),
-			ops.Implement(api.OpMaintenance, stopsPostgres, planMaintenance, runMaintenance),
+			ops.Quick(ops.Implement(api.OpMaintenance, stopsPostgres, planMaintenance, runMaintenance)),
 			ops.Long(ops.Implement(api.OpUpgradePostgres, stopsPostgres, planUpgradePostgres, upgradePostgres), minorUpgradeCommand),
 		},
 		Endpoints: []node.Endpoint{node.Operator.Allow("GET /v1/packages", node.Replies(n, listPackages))},

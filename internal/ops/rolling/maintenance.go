@@ -207,6 +207,7 @@ func waitInMaintenance(ctx context.Context, n *node.Node, o *ops.Run, name strin
 
 // waitInService waits until a node has resumed its role after maintenance.
 func waitInService(ctx context.Context, n *node.Node, o *ops.Run, name string) error {
+	defer switchover.WatchCatchUp(ctx, n, name)()
 	wake := switchover.NewPatroniWaker(n)
 	return poll.Report(ctx, o, 100*time.Millisecond, "wait until "+name+" is back in service",
 		func(ctx context.Context) (string, bool, error) {

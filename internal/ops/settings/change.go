@@ -18,6 +18,7 @@ import (
 	"pgha/internal/node/programs"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
 )
 
 const (
@@ -196,6 +197,9 @@ func (m *Manager) describePendingNodes(states map[string]api.SettingsState, p *p
 
 // pendingReplicationMode says how the primary's synchronous_standby_names contradicts the settings, or returns "".
 func pendingReplicationMode(s cluster.Settings, standbyNames string) string {
+	if standbyNames == postgres.StandInSetting {
+		standbyNames = ""
+	}
 	switch {
 	case s.Async && standbyNames != "", !s.Strict && standbyNames == patroni.AbsentStandby:
 		return "commits still wait for " + standbyNames

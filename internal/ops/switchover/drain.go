@@ -43,7 +43,7 @@ func (r HoldResult) String() string {
 
 var (
 	// CheckpointTask runs a checkpoint on a node.
-	CheckpointTask = node.Task[node.None, node.None]{Name: "checkpoint", Path: "/v1/checkpoint", Timeout: CheckpointTimeout}
+	CheckpointTask = node.Task[node.None, node.None]{Name: "checkpoint", Path: "/v1/checkpoint", StallLimit: CheckpointTimeout}
 	// HoldTask makes the primary's node hold new connections and drain its sessions as soon as Patroni is about to stop
 	// PostgreSQL. During an upgrade, no replica can take over until it has finished.
 	HoldTask = node.Task[HoldRequest, node.None]{Name: "hold", Urgent: true}
@@ -54,7 +54,7 @@ var (
 )
 
 const (
-	// CheckpointTimeout bounds the checkpoint before the primary is stopped, which keeps the shutdown checkpoint short.
+	// CheckpointTimeout is how long the checkpoint before a stop, which keeps the shutdown short, may make no progress.
 	CheckpointTimeout = 2 * time.Minute
 	// HoldTimeout bounds how long the kernel holds new connections after the drain. PostgreSQL stops much sooner.
 	HoldTimeout = 10 * time.Second
@@ -72,7 +72,11 @@ func timeBudget(ctx context.Context, limit time.Duration) time.Duration {
 // HoldConnections makes the primary's node hold new connections and drain sessions just before the shutdown that the caller
 // requests next. Call release once PostgreSQL has stopped or the shutdown is abandoned. It returns when the hold began, if known.
 func HoldConnections(ctx context.Context, n *node.Node, steps ops.Steps, m cluster.Member) (release func() time.Time) {
-	drain := timeBudget(ctx, n.World().Settings.DrainFor(config.DefaultDrain)).Round(time.Second)
+	return holdConnections(ctx, n, steps, m, cluster.MaxDrain)
+}
+
+func holdConnections(ctx context.Context, n *node.Node, steps ops.Steps, m cluster.Member, maxDrain time.Duration) func() time.Time {
+	drain := timeBudget(ctx, min(maxDrain, n.World().Settings.DrainFor(config.DefaultDrain))).Round(time.Second)
 	steps.Report("open transactions on %s have %s to finish; then new connections wait", m.Name, drain)
 	if _, err := HoldTask.RunOn(ctx, n, m, HoldRequest{Drain: drain}); err != nil && ctx.Err() == nil {
 		steps.Report("continuing without draining sessions: %v", err)

@@ -11,6 +11,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/stall"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -329,10 +330,14 @@ func (t *tracker) switchOver(ctx context.Context, target string, urgent bool) er
 	if m.UnreplayedBytes > NegligibleBacklog {
 		steps.Report("waiting until %s has replayed its WAL; sessions that block replay are terminated", to)
 	}
-	if err := newPreparation(n, steps, old, successor).run(ctx); err != nil || ctx.Err() != nil {
+	prepare, maxDrain := newPreparation(n, steps, old, successor), cluster.MaxDrain
+	if _, hasDeadline := ctx.Deadline(); urgent && !hasDeadline {
+		prepare.isHurried, maxDrain = true, hurriedWait
+	}
+	if err := prepare.run(ctx); err != nil || ctx.Err() != nil {
 		return cmp.Or(err, fmt.Errorf("switch over to %s: %w", to, context.Cause(ctx)))
 	}
-	release := HoldConnections(ctx, n, steps, old)
+	release := holdConnections(ctx, n, steps, old, maxDrain)
 	if ctx.Err() != nil {
 		release()
 		return fmt.Errorf("switch over to %s: %w", to, context.Cause(ctx))
@@ -353,6 +358,7 @@ func (t *tracker) switchOver(ctx context.Context, target string, urgent bool) er
 		t.result.Paused = max(t.result.Paused, openedAt.Sub(heldAt).Round(10*time.Millisecond))
 	}
 	t.result.To = to
+	stall.Advance(ctx)
 	return t.waitWritable(ctx)
 }
 
@@ -506,6 +512,7 @@ func (t *tracker) waitFollowing(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	defer WatchCatchUp(ctx, t.n, t.result.From)()
 	wake := NewPatroniWaker(t.n)
 	last := "it does not stream yet"
 	for streamingPolls := 0; ; {

@@ -16,10 +16,10 @@ import (
 func Feature(n *node.Node, runner *ops.Runner, isPrimary func() bool) ops.Feature {
 	return ops.Feature{
 		Operations: []ops.Spec{
-			ops.Implement(api.OpSwitchover, ops.Lock|ops.DataNode|ops.ReplicaOutage, planSwitchover, switchover),
-			ops.Implement(api.OpFailover, ops.Lock|ops.Urgent|ops.DataNode, planPromotion, failover),
-			ops.Implement(api.OpPause, ops.Lock|ops.DataNode, planPause, pause),
-			ops.Implement(api.OpResume, ops.Lock|ops.DataNode, planPause, pause),
+			ops.Quick(ops.Implement(api.OpSwitchover, ops.Lock|ops.DataNode|ops.ReplicaOutage, planSwitchover, switchover)),
+			ops.Quick(ops.Implement(api.OpFailover, ops.Lock|ops.Urgent|ops.DataNode, planPromotion, failover)),
+			ops.Quick(ops.Implement(api.OpPause, ops.Lock|ops.DataNode, planPause, pause)),
+			ops.Quick(ops.Implement(api.OpResume, ops.Lock|ops.DataNode, planPause, pause)),
 		},
 		Endpoints: []node.Endpoint{
 			node.Operator.Allow("POST /v1/failover", func(w http.ResponseWriter, r *http.Request) {

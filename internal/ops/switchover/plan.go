@@ -32,6 +32,7 @@ func planSwitchover(ctx context.Context, n *node.Node, req api.SwitchoverRequest
 		}
 		p := api.SwitchoverPlan("The primary at that time", cmp.Or(req.Target, "The best replica"))
 		p.Title = "Switch over at " + req.At.UTC().Format(time.RFC3339)
+		p.Steps = append(countDirtyPages(ctx, n, n.World().View.Leader).describeDelay(true), p.Steps...)
 		p.Clients = cmp.Or(describePooledClients(n.World().Settings), p.Clients)
 		return p, nil
 	}
@@ -46,7 +47,7 @@ func planSwitchover(ctx context.Context, n *node.Node, req api.SwitchoverRequest
 		return api.Plan{}, err
 	}
 	p := api.SwitchoverPlan(o.Leader, to)
-	p.Steps = slices.Concat(first, p.Steps, DescribeEndedWork(ctx, n, o.Leader, to))
+	p.Steps = slices.Concat(first, countDirtyPages(ctx, n, o.Leader).describeDelay(false), p.Steps, DescribeEndedWork(ctx, n, o.Leader, to))
 	p.Clients = cmp.Or(describePooledClients(n.World().Settings), p.Clients)
 	p.Warning = strings.Join(o.warnings(to, n.World().Settings), ". ")
 	return p, nil

@@ -2,9 +2,11 @@ package switchover
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -16,12 +18,19 @@ import (
 const (
 	// NegligibleBacklog is the amount of WAL that a replica replays in some hundredths of a second.
 	NegligibleBacklog = 1 << 20
-	// catchUpTimeout bounds the first wait for replay, and recheckTimeout each later one.
-	catchUpTimeout = time.Minute
+	// catchUpTimeout is how long the backlog may fail to shrink in the first wait for replay, and recheckTimeout in each later one.
+	catchUpTimeout = 30 * time.Second
 	recheckTimeout = 5 * time.Second
 	// A checkpoint leaves the pages that were changed while it ran, so a slow one is repeated.
 	quickCheckpoint = 500 * time.Millisecond
-	maxCheckpoints  = 3
+	// quickRestartpoint is the same for the target, whose pages delay only the return of synchronous replication.
+	quickRestartpoint = 3 * time.Second
+	// longCheckpoint is worth a mention in a plan, and too long to wait for twice in a hurry.
+	longCheckpoint = 10 * time.Second
+	// checkpointStallLimit gives up a checkpoint before the operation's own limit ends the switchover.
+	checkpointStallLimit = ops.QuickStallLimit / 2
+	// hurriedWait bounds the waits for replay and for transactions if the primary may fail or stop at any moment.
+	hurriedWait = 15 * time.Second
 	// maxUnarchivedFiles fits into the smallest default wal_keep_size. With a larger backlog, a restartpoint could delete WAL
 	// that the target must archive after its promotion.
 	maxUnarchivedFiles = 2
@@ -48,6 +57,7 @@ type preparation struct {
 	checkpoint func(context.Context, cluster.Member) error
 	catchUp    func(context.Context, CatchUpRequest) (CatchUpResult, error)
 	isArchived func(context.Context) bool
+	isHurried  bool // see hurriedWait
 
 	skipTarget bool // the target has failed a step, or runs an older version
 	replay     CatchUpResult
@@ -71,31 +81,17 @@ func newPreparation(n *node.Node, steps ops.Steps, from, to cluster.Member) *pre
 	}
 }
 
-// run uses at most half of ctx's remaining time. It returns a refusal if [Decide] would now refuse the target because of replay.
+// run uses at most half of the time until ctx's deadline, if there is one. It returns a refusal if [Decide] would now refuse the
+// target because of replay.
 func (p *preparation) run(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, timeBudget(ctx, catchUpTimeout+CheckpointTimeout))
-	defer cancel()
+	if deadline, limited := ctx.Deadline(); limited {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
+	}
 	p.waitForReplay(ctx, catchUpTimeout)
 	p.steps.Report("writing a checkpoint on %s, so that it stops quickly", p.from.Name)
-	for round := range maxCheckpoints {
-		start := time.Now()
-		if err := p.checkpoint(ctx, p.from); err != nil {
-			p.steps.Report("continuing without a checkpoint on %s: %v", p.from.Name, err)
-			break
-		}
-		p.waitForReplay(ctx, recheckTimeout) // a restartpoint needs a newly replayed checkpoint record
-		if round == 0 && !p.skipTarget && p.isArchived(ctx) {
-			// No standby becomes synchronous until the new primary has written its dirty pages.
-			p.steps.Detail("checkpoint on %s, so that it gets a synchronous replica quickly", p.to.Name)
-			if err := p.checkpoint(ctx, p.to); err != nil {
-				p.skipTarget = true
-				p.steps.Report("continuing without a checkpoint on %s: %v", p.to.Name, err)
-			}
-		}
-		if time.Since(start) < quickCheckpoint {
-			break
-		}
-	}
+	p.repeatCheckpoints(ctx)
 	if reason := (api.PostgresReport{Unreplayed: p.replay.Backlog, ReplayPaused: p.replay.Paused}).Replays(p.to.Name); reason != "" {
 		return cluster.Errorf(cluster.CodeConflict, "%s cannot take over: %s", p.to.Name, reason)
 	}
@@ -105,10 +101,82 @@ func (p *preparation) run(ctx context.Context) error {
 	return nil
 }
 
-func (p *preparation) waitForReplay(ctx context.Context, limit time.Duration) {
-	if p.skipTarget {
-		return
+// series is work that is repeated until it is quick, or no longer gets much shorter.
+type series struct {
+	quick, last time.Duration
+	isDone      bool
+}
+
+func (s *series) record(took time.Duration) {
+	s.isDone = took < s.quick || s.last != 0 && took > s.last*3/4
+	s.last = took
+}
+
+// repeatCheckpoints ends with the primary, for whose remaining pages clients will wait. The nodes take turns, because etcd may share
+// their disks, and two saturated voters would cost the write lease.
+func (p *preparation) repeatCheckpoints(ctx context.Context) {
+	primary, target := series{quick: quickCheckpoint}, series{quick: quickRestartpoint}
+	for !primary.isDone {
+		start := time.Now()
+		took, ok := p.checkpointOn(ctx, p.from)
+		if !ok {
+			return
+		}
+		p.waitForReplay(ctx, recheckTimeout) // a restartpoint needs a newly replayed checkpoint record
+		target.isDone = target.isDone || p.skipTarget || !p.hasTimeFor(ctx, took)
+		if target.isDone || !p.isArchived(ctx) {
+			primary.record(time.Since(start))
+			continue
+		}
+		// No standby becomes synchronous until the new primary has written its dirty pages.
+		p.steps.Detail("checkpoint on %s, so that it gets a synchronous replica quickly", p.to.Name)
+		took, ok = p.checkpointOn(ctx, p.to)
+		p.skipTarget = !ok
+		target.record(took)
+		primary.last = 0 // its next checkpoint also has the pages that changed meanwhile
+		primary.record(time.Since(start))
 	}
+}
+
+// hasTimeFor reports whether the target may begin a checkpoint like the primary's. An abandoned one would slow the promotion.
+func (p *preparation) hasTimeFor(ctx context.Context, checkpoint time.Duration) bool {
+	if deadline, limited := ctx.Deadline(); limited {
+		return checkpoint < time.Until(deadline)
+	}
+	return !p.isHurried || checkpoint < longCheckpoint
+}
+
+func (p *preparation) checkpointOn(ctx context.Context, m cluster.Member) (took time.Duration, ok bool) {
+	start := time.Now()
+	err := stall.Run(ctx, checkpointStallLimit, func(ctx context.Context) error { return p.checkpoint(ctx, m) })
+	took = time.Since(start)
+	stall.Advance(ctx) // the step is over either way
+	switch {
+	case err != nil:
+		p.steps.Report("continuing without a checkpoint on %s: %v", m.Name, err)
+	case took >= quickRestartpoint:
+		p.steps.Report("a checkpoint on %s took %s; clients can still write", m.Name, took.Round(time.Second))
+	}
+	return took, err == nil
+}
+
+// waitForReplay waits for one interval and, unless time is short, for more while the target's backlog shrinks.
+func (p *preparation) waitForReplay(ctx context.Context, interval time.Duration) {
+	if p.isHurried {
+		interval = min(interval, hurriedWait)
+	}
+	_, hasDeadline := ctx.Deadline()
+	for before := uint64(math.MaxUint64); !p.skipTarget; before = p.replay.Backlog {
+		p.catchUpFor(ctx, interval)
+		stall.Advance(ctx)
+		isBehind := p.replay.Backlog > NegligibleBacklog && !p.replay.Paused
+		if !isBehind || p.isHurried || hasDeadline || p.replay.Backlog >= before {
+			return
+		}
+	}
+}
+
+func (p *preparation) catchUpFor(ctx context.Context, limit time.Duration) {
 	wait := timeBudget(ctx, limit)
 	ctx, cancel := context.WithTimeout(ctx, wait+recheckTimeout)
 	defer cancel()

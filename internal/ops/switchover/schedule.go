@@ -241,8 +241,8 @@ func plannedJob(n *node.Node, runner *ops.Runner, isPrimary func() bool) schedul
 		case scheduleRun:
 			_, _, err := chooseTarget(ctx, n, p.Target) // a refusal may be transient
 			if err == nil {
-				req := api.OperationRequest{ID: "planned", Actor: "planned", Timeout: maxScheduleDelay}
-				result := runner.Do(ctx, scheduledOperation(p), req, func(api.OperationLine) {})
+				req := api.OperationRequest{ID: "planned", Actor: "planned"}
+				result := runner.Do(ctx, ops.Quick(scheduledOperation(p)), req, func(api.OperationLine) {})
 				if result.Error == nil {
 					return nil
 				}

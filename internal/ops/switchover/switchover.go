@@ -29,6 +29,11 @@ func switchover(ctx context.Context, n *node.Node, o *ops.Run, req api.Switchove
 	for _, w := range work[:min(len(work), maxListedWork)] {
 		o.Report("a switchover ends %s", w)
 	}
+	if deadline, limited := ctx.Deadline(); limited {
+		if verdict := JudgeDeadline(ctx, n, deadline); verdict != "" {
+			o.Report("%s", verdict)
+		}
+	}
 	if req.Target != "" && len(n.DataNodes()) > 2 {
 		if seen, _, err := Observe(ctx, n); err == nil && seen.NeedsAppointment(req.Target) {
 			if err := n.RequireReady(ctx, node.StepRestart, seen.Leader); err != nil {

@@ -58,6 +58,9 @@ type Probe struct {
 	SyncStandbys []string
 	// StandbyNames is the effective value of synchronous_standby_names.
 	StandbyNames string
+	// NamesStandIn is set if that value is [StandInSetting]. The stand-in is no copy, so StandbyNames is then empty, and no other
+	// field lists it.
+	NamesStandIn bool
 	// ConfigLoadedAt is when the server last loaded its configuration; zero if unknown.
 	ConfigLoadedAt time.Time
 	// Replicas are the primary's replication connections, by name.

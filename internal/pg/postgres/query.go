@@ -61,7 +61,7 @@ var errDialedOnce = errors.New("this connection cannot be reopened")
 
 // connect opens a connection and verifies that pm is the listener.
 func (w *Watcher) connect(ctx context.Context, pm *postmaster) (*pgx.Conn, error) {
-	return dial(ctx, endpoint{w.cfg.SocketDir, w.cfg.Port, w.cfg.User, w.cfg.Timeout},
+	return dial(ctx, endpoint{dir: w.cfg.SocketDir, port: w.cfg.Port, user: w.cfg.User, timeout: w.cfg.Timeout},
 		func(conn net.Conn) error { return verifyListenerPID(conn, pm.pid) })
 }
 
@@ -71,6 +71,8 @@ type endpoint struct {
 	port    uint16
 	user    string
 	timeout time.Duration // statement timeout
+
+	isStandIn bool // opens a replication connection
 }
 
 // dial connects to the postgres database. check may reject the listener.
@@ -92,7 +94,11 @@ func dial(ctx context.Context, target endpoint, check func(net.Conn) error) (*pg
 	if target.user != "postgres" { // keep the limits of the monitoring role
 		c.RuntimeParams["default_transaction_read_only"], c.RuntimeParams["lock_timeout"] = "on", "1s"
 	}
-	pgsession.Apply(c)
+	if target.isStandIn {
+		c.RuntimeParams = map[string]string{"application_name": standInName, "replication": "true"}
+	} else {
+		pgsession.Apply(c)
+	}
 	dialed := false
 	c.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if dialed {
@@ -192,6 +198,9 @@ func queryRole(ctx context.Context, conn *pgx.Conn, p Probe) (Probe, error) {
 	if err := conn.QueryRow(ctx, roleSQL).Scan(&recovery, &p.ConfigLoadedAt, &p.StandbyNames); err != nil {
 		return p, fmt.Errorf("query PostgreSQL's role: %w", err)
 	}
+	if p.StandbyNames == StandInSetting {
+		p.StandbyNames, p.NamesStandIn = "", true
+	}
 	if recovery {
 		p.Kind = Recovery
 		err := queryRecovery(ctx, conn, &p)
@@ -223,7 +232,7 @@ func queryPrimary(ctx context.Context, conn *pgx.Conn, p *Probe) error {
 	var reply *time.Time
 	_, err = pgx.ForEachRow(rows, []any{&p.WriteLSN, &p.Timeline, &hasReplica, &r.Name, &r.State, &r.SyncState, &r.LagBytes,
 		&reply, &p.SyncWaiting, &p.DiskWaiting, &p.FlushLSN, &r.User}, func() error {
-		if !hasReplica {
+		if !hasReplica || r.Name == standInName {
 			return nil
 		}
 		r.ReplyTime = time.Time{}

@@ -92,7 +92,7 @@ func NewReader(cfg ReaderConfig) *Reader {
 	if cfg.Timeout <= 0 {
 		cfg.Timeout = 2 * time.Second
 	}
-	r := &Reader{target: endpoint{cfg.SocketDir, cfg.Port, cfg.User, cfg.Timeout}}
+	r := &Reader{target: endpoint{dir: cfg.SocketDir, port: cfg.Port, user: cfg.User, timeout: cfg.Timeout}}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
