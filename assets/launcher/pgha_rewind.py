@@ -56,13 +56,10 @@ def hidden_fork(history: list[Any], timeline: Optional[int]) -> int:
     return min((int(line[1]) for line in history if line[1] < end and line[0] > timeline), default=0)
 
 
-def loses_no_commits(ha: Any, fork: int) -> bool:
+def loses_no_commits(server: Any, rewind: Any, fork: int) -> bool:
     """Whether the WAL proves that a rewind discards no commit. A node whose promotion was abandoned may be a standby again."""
-    server, rewind = ha.state_handler, ha._rewind
     in_recovery, timeline, lsn = rewind._get_local_timeline_lsn_from_controldata()
     if not timeline or not lsn:
-        return False
-    if timeline < rule(ha, 'keep_below') and (in_recovery or not fork):  # a forced primary may lack the WAL for a rewind
         return False
     fork = fork or diverged.branch_point(server, timeline, rewind.primary_history)
     if not fork:
@@ -177,7 +174,8 @@ def guarded_rewind(ha: Any, pg_rewind: Any, source: Any) -> bool:
     hidden = hidden_fork(rewind.primary_history, timeline)
     if hidden:
         fork, restored = hidden, True
-    if may_hold_only_copy(ha.is_synchronous_mode(), timeline, rule(ha, 'keep_below'), restored) and not loses_no_commits(ha, fork):
+    at_risk = may_hold_only_copy(ha.is_synchronous_mode(), timeline, rule(ha, 'keep_below'), restored)
+    if at_risk and not loses_no_commits(server, rewind, fork):
         move_aside(server, 'aside', 'this node may have the only copy of commits that an asynchronous or forced failover lost')
         raise NotRewound
     if hidden:

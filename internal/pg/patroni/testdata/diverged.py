@@ -26,14 +26,12 @@ def control(*actions: str) -> None:
         run('pg_ctl -t 120 -l log -D data ' + action)
 
 
-def may_rewind(timeline: int, keep_below: int = 0, missing: int = 0) -> bool:
+def may_rewind(timeline: int, missing: int = 0) -> bool:
     """The primary has left the parent of the timeline at the same point, or so many bytes earlier."""
     rewind = Rewind(server)
     *earlier, (parent, start, reason) = parse_history(Path('data/pg_wal/%08X.history' % timeline).read_text())
     rewind.primary_history = earlier + [(parent, start - missing, reason)]
-    node = Mock(state_handler=server, _rewind=rewind)
-    node.cluster.initialize, node.cluster.config.data = '7', {'pgha_timelines': {'system': '7', 'keep_below': keep_below}}
-    return pgha_rewind.loses_no_commits(node, 0)
+    return pgha_rewind.loses_no_commits(server, rewind, 0)
 
 
 server = Mock(wal_dir=top + '/data/pg_wal', pgcommand=lambda name: name, major_version=int(Path('data/PG_VERSION').read_text()) * 10000)
@@ -44,7 +42,6 @@ try:
     assert may_rewind(2), 'a primary without commits'
     control('start', 'stop')
     assert may_rewind(2), 'a standby without commits'
-    assert not may_rewind(2, keep_below=12), 'a forced failover'
     assert not may_rewind(2, missing=8), 'the primary lacks earlier WAL'
     first = min(Path('data/pg_wal').glob('00000002' + '?' * 16))
     os.rename(first, 'segment')
