@@ -26,6 +26,10 @@ func TransferClients(ctx context.Context, conn *pgx.Conn) ([]netip.AddrPort, err
 // TerminateCopiesSQL ends the members' copies. A shutdown ends them too, but first waits minutes for one that does not read its WAL.
 const TerminateCopiesSQL = `SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE ` + isCopySQL
 
+// CopySenderSQL returns the process that sends the files of the newest copy to a member, or 0.
+const CopySenderSQL = `SELECT coalesce((SELECT pid FROM pg_stat_replication WHERE state = 'backup' AND ` + isCopySQL + `
+ ORDER BY backend_start DESC LIMIT 1), 0)`
+
 // copyPositionSQL returns how far the copy to the address $2 has received the WAL. pg_basebackup has a temporary slot.
 const copyPositionSQL = `SELECT restart_lsn FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid
  WHERE client_addr = $2::inet AND ` + isCopySQL + ` ORDER BY backend_start DESC LIMIT 1`
