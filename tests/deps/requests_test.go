@@ -45,6 +45,12 @@ var guards = map[string]guard{
 	"operation snapshot-restore .repository":    {"main.repositoryChoice", "take-over"},
 	"operation site-move .repository":           {"main.repositoryChoice", "take-over"},
 
+	"task make-backup .routine":   {"node.IsRoutineOn", "Version"},
+	"task check-restore .routine": {"node.IsRoutineOn", "Version"},
+	"task scan-data .pass":        {"integrity.exclusionReason", "Version"},
+	"task scan-data .share":       {"integrity.exclusionReason", "Version"},
+	"task scan-data .spread":      {"integrity.exclusionReason", "Version"},
+
 	"task list-claims":    {"backup.presumeClaims", "CodeBadRequest"},
 	"task find-obstacles": {"node.RequireReady", "Err"},
 	"task give-up-claim":  {"backup.withoutRead", "presumed"},

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"pgha/internal/base/stall"
+	"pgha/internal/base/pace"
 )
 
 const (
@@ -67,9 +67,9 @@ type Result struct {
 // [exec.Cmd.Run] and quotes the first and last lines; the caller names the program.
 func Capture(cmd *exec.Cmd) (Result, error) { return capture(cmd, cmd.Run) }
 
-// CaptureWork is like [Capture] for a program whose work grows with the data. It reports the progress to ctx, the command's context.
+// CaptureWork is like [Capture] for a program whose work grows with the data. It uses [pace.RunCommand] with the command's context.
 func CaptureWork(ctx context.Context, cmd *exec.Cmd) (Result, error) {
-	return capture(cmd, func() error { return stall.RunCommand(ctx, cmd) })
+	return capture(cmd, func() error { return pace.RunCommand(ctx, cmd) })
 }
 
 func capture(cmd *exec.Cmd, run func() error) (Result, error) {

@@ -57,7 +57,7 @@ func (m *Manager) autoEnable(ctx context.Context, runner *ops.Runner, attempts *
 	if !decideAutoEnable(s, time.Now()) {
 		return
 	}
-	req := api.OperationRequest{ID: "first-backups", Actor: "init", Timeout: backupTimeout}
+	req := api.OperationRequest{ID: "first-backups", Actor: "init"}
 	result, err := ops.RunUnattended(ctx, runner, api.OpBackupOn, api.BackupOnRequest{Default: true}, req)
 	if result.Error != nil {
 		err = result.Error

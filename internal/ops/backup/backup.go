@@ -147,11 +147,11 @@ func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Membe
 	name := m.Name
 	r.Report("%s: making the backup (%s)", name, kind)
 	r.IfAborted("the backup on %s is incomplete; earlier backups are intact", name)
-	start := time.Now()
+	start, req := time.Now(), Request{Full: kind == kindFull, Routine: node.IsRoutineOn(ctx, m)}
 	backup, err := ops.WithProgress(r, name, func() (float64, string) {
 		p, _ := ProgressTask.RunOn(ctx, n, m, node.None{}) // BackupTask reports node failures
 		return p.Done, ""
-	}, func() (api.Backup, error) { return BackupTask.RunOn(ctx, n, m, Request{Full: kind == kindFull}) })
+	}, func() (api.Backup, error) { return BackupTask.RunOn(ctx, n, m, req) })
 	if refusal, ok := errors.AsType[*cluster.Error](err); ok && refusal.Code == cluster.CodeConflict {
 		r.IfAborted("") // the backup never started
 	}

@@ -36,6 +36,10 @@ func withRestartpoints(
 	})
 }
 
+// tooEarlySQL is true while pgBackRest waits for something else, such as a spread checkpoint. A restartpoint would only load the disk.
+const tooEarlySQL = `SELECT coalesce(bool_and(state <> 'disabled' AND query NOT LIKE '%pg_control_checkpoint%'), false)
+	FROM pg_stat_activity WHERE application_name = 'pgBackRest [backup]'`
+
 // requestRestartpoint requests a restartpoint on this node. A replica skips it unless it has replayed a new checkpoint.
 func (m *Manager) requestRestartpoint(ctx context.Context) error {
 	self, err := m.n.Member(m.n.Config.Name)
@@ -46,6 +50,10 @@ func (m *Manager) requestRestartpoint(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = c.Exec(ctx, "CHECKPOINT")
+	var isTooEarly bool
+	err = c.QueryRow(ctx, tooEarlySQL).Scan(&isTooEarly)
+	if err == nil && !isTooEarly {
+		_, err = c.Exec(ctx, "CHECKPOINT")
+	}
 	return errors.Join(err, c.Close(context.WithoutCancel(ctx)))
 }

@@ -9,6 +9,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/schedule"
+	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/pg/pgbackrest"
 )
@@ -20,8 +21,6 @@ const (
 	// still arrive.
 	scanInterval   = time.Hour
 	rescanInterval = 2 * time.Minute
-	// backupTimeout limits a scheduled backup. A full backup of many terabytes takes days.
-	backupTimeout = 7 * 24 * time.Hour
 	// firstBackupDelay gives pgha backup on time to take the first backup itself.
 	firstBackupDelay = 5 * time.Minute
 )
@@ -205,7 +204,7 @@ func (m *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repo
 			m.n.Log.Warn("cannot upgrade the pgBackRest stanza to the new major version", "err", err)
 		}
 	}
-	rs.lastFailure = m.runScheduledBackup(ctx, runner, kind, rs.node)
+	rs.lastFailure = m.runScheduledBackup(ctx, runner, h, api.BackupRequest{Full: kind == kindFull, Node: rs.node})
 	if rs.lastFailure == "" {
 		rs.consecutiveFailures, rs.lastScan = 0, time.Time{} // rescan before the next decision
 	} else {
@@ -258,9 +257,16 @@ func (rs *repoState) history() backupHistory {
 }
 
 // runScheduledBackup runs the backup-now operation and returns the reason for a failure, or "".
-func (m *Manager) runScheduledBackup(ctx context.Context, runner *ops.Runner, kind backupKind, nodeName string) string {
-	req := api.OperationRequest{ID: "scheduled-backup", Actor: "schedule", Timeout: backupTimeout}
-	result, err := ops.RunUnattended(ctx, runner, api.OpBackupNow, api.BackupRequest{Full: kind == kindFull, Node: nodeName}, req)
+func (m *Manager) runScheduledBackup(ctx context.Context, runner *ops.Runner, h backupHistory, backup api.BackupRequest) string {
+	if !h.isUrgent() {
+		var end func()
+		ctx, end = m.n.BeginRoutine(ctx, node.Routine{
+			Name: "scheduled backup", Interval: day, Remedy: "pgha operation shows its progress; a faster disk shortens it",
+		})
+		defer end()
+	}
+	req := api.OperationRequest{ID: "scheduled-backup", Actor: "schedule"}
+	result, err := ops.RunUnattended(ctx, runner, api.OpBackupNow, backup, req)
 	if err != nil {
 		return err.Error()
 	}

@@ -125,6 +125,11 @@ type backupHistory struct {
 	clockStepped bool
 }
 
+// isUrgent reports whether recent commits may not be restorable until the next backup has finished.
+func (h backupHistory) isUrgent() bool {
+	return h.lastFull.IsZero() || h.needsFull || h.clockStepped || !h.newTablespace.IsZero()
+}
+
 type backupKind string
 
 const (

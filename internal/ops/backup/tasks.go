@@ -50,6 +50,8 @@ type Progress struct {
 // Request is the argument of [BackupTask].
 type Request struct {
 	Full bool `json:"full,omitempty"`
+	// Routine means that nobody waits for the backup.
+	Routine bool `json:"routine,omitzero"`
 }
 
 // Engine backs up the local PostgreSQL to a repository. [pgbackrest.Runner] implements it.
@@ -191,7 +193,7 @@ func (m *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 	if err := decideDating(m.readClocks(ctx), m.n.Config.Name, m.n.World().View.Leader); err != nil {
 		return api.Backup{}, err
 	}
-	if err := m.backUpIfSpace(ctx, engine, repo, req.Full); err != nil {
+	if err := m.backUpIfSpace(ctx, engine, repo, req); err != nil {
 		return api.Backup{}, err
 	}
 	m.deleteMu.Lock()
@@ -220,27 +222,30 @@ func (m *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 }
 
 // backUpIfSpace runs the engine's backup. It first deletes the oldest backup if the new one needs that space.
-func (m *Manager) backUpIfSpace(ctx context.Context, engine Engine, repo int, full bool) error {
+func (m *Manager) backUpIfSpace(ctx context.Context, engine Engine, repo int, req Request) error {
 	size, err := m.host.DatabaseSize(ctx)
 	if err != nil {
 		return err
 	}
-	before, claim, err := m.claimRoom(ctx, engine, repo, size, full)
+	before, claim, err := m.claimRoom(ctx, engine, repo, size, req.Full)
 	if err != nil {
 		return err
 	}
-	err = engine.Backup(claim.Bind(ctx), repo, full, m.running.setProgress)
+	paced, stop := m.n.PaceWork(claim.Bind(ctx), decideShare(req, size, before))
+	err = engine.Backup(paced, repo, req.Full, m.running.setProgress)
+	stop()
 	if err != nil && claim.Err() != nil {
 		defer claim.Release()
 		return errors.Join(claim.Err(), m.removeUnfinished(ctx, engine, repo))
 	}
 	claim.Release()
-	if e, ok := errors.AsType[*pgbackrest.Error](err); ok && !full && e.IsLabelRefused() {
-		return m.backUpIfSpace(ctx, engine, repo, true) // an incremental label begins with that of its base, which no zone changes
+	asFull := Request{Full: true, Routine: req.Routine}
+	if e, ok := errors.AsType[*pgbackrest.Error](err); ok && !req.Full && e.IsLabelRefused() {
+		return m.backUpIfSpace(ctx, engine, repo, asFull) // an incremental label begins with that of its base, which no zone changes
 	}
-	if !full && needsFullBackup(err, before) {
+	if !req.Full && needsFullBackup(err, before) {
 		m.n.Log.Warn("the incremental backup cannot read a block map of an earlier backup: taking a full backup", "err", err)
-		return m.backUpIfSpace(ctx, engine, repo, true)
+		return m.backUpIfSpace(ctx, engine, repo, asFull)
 	}
 	if err != nil {
 		return explainRepoFull(err, m.host.FreeSpace(), segmentSize(m.n.Config.Postgres.DataDir))

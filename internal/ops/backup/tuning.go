@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"pgha/internal/base/pace"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
 )
@@ -49,8 +50,19 @@ func copyProcesses(cpus int, kind pgbackrest.Kind) int {
 	return max(cpus/2, pgbackrest.NetworkProcesses)
 }
 
+// decideShare returns the pace of a backup. The first one of a repository does not yield, because nothing can be restored without it.
+func decideShare(req Request, databaseBytes int64, earlier []pgbackrest.Backup) pace.Share {
+	switch {
+	case len(earlier) == 0:
+		return pace.Unlimited
+	case req.Routine:
+		return pace.Scheduled.For(databaseBytes)
+	}
+	return pace.Manual.For(databaseBytes)
+}
+
 // archiveTimeout returns how long a backup waits for a backlog of WAL: one minute, and another for each GB of the database.
-// A small backup is cheap to repeat, so it reports broken archiving early. The limit is below pgBackRest's protocol-timeout.
+// A small backup is cheap to repeat, so it reports broken archiving early.
 func archiveTimeout(databaseBytes int64) time.Duration {
 	return time.Duration(min(1+databaseBytes>>30, 20)) * time.Minute
 }

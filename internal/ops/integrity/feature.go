@@ -2,7 +2,8 @@
 //
 // Invariants:
 //
-//   - A verification holds no cluster lock, so it delays no failover or switchover. It fails if one happens.
+//   - A verification holds no cluster lock, so it delays no failover or switchover. It fails if one happens, and a
+//     scheduled one then resumes.
 //   - Known damage ends only when a verification finds none, or when the damaged files are replaced.
 package integrity
 
@@ -10,6 +11,7 @@ import (
 	"context"
 
 	"pgha/api"
+	"pgha/internal/base/pace"
 	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -18,7 +20,7 @@ import (
 // Feature declares the verification of the data. It must follow the features of restores and major upgrades, whose state it reads.
 func Feature(n *node.Node, isPrimary func() bool) ops.Feature {
 	verifyAll := func(ctx context.Context, n *node.Node, op *ops.Run, _ struct{}) (api.DataReport, error) {
-		return Verify(ctx, n, op, Options{})
+		return Verify(ctx, n, op, Options{share: pace.Manual})
 	}
 	verify := ops.Implement(api.OpVerifyData, ops.DataNode, ops.Shows[struct{}]("whether the data is intact"), verifyAll)
 	return ops.Feature{

@@ -8,6 +8,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/schedule"
+	"pgha/internal/base/stall"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -20,6 +21,9 @@ const (
 	// The delay after an attempt doubles for as long as a verification remains due.
 	minRetryDelay = 20 * time.Second
 	maxRetryDelay = 12 * time.Hour
+	// An interrupted pass waits for an absent node until the delay has reached maxResumeDelay. Without that node, it begins again.
+	maxResumeDelay = 20 * time.Minute
+	stallLimit     = time.Hour
 )
 
 // verificationJob verifies the data while this node is the primary: every week, and at once to name reported damage.
@@ -36,7 +40,11 @@ func verificationJob(n *node.Node, isPrimary func() bool) schedule.Job {
 		if len(due) == 0 || time.Now().Before(notBefore) || ops.CheckUnlocked(ctx, n) != nil {
 			return nil
 		}
-		err := verifyDue(ctx, n, due)
+		before := readPosition(n)
+		err := verifyDue(ctx, n, due, delay < maxResumeDelay)
+		if after := readPosition(n); err != nil && after.After != before.After {
+			delay = minRetryDelay
+		}
 		if err != nil && ctx.Err() == nil && !errors.Is(err, errSuperseded) {
 			n.Event(api.EventOperation, "", api.ActorPgha, "the scheduled verification has failed, and is repeated: %s", err)
 		}
@@ -65,11 +73,23 @@ func dueNodes(w node.World, dataNodes []string, uptime time.Duration, now time.T
 }
 
 // verifyDue does nothing unless a due node can take part, so that one stopped node does not make the others read all day.
-func verifyDue(ctx context.Context, n *node.Node, due []string) error {
-	v, err := prepare(ctx, n, Options{scheduled: true})
+func verifyDue(ctx context.Context, n *node.Node, due []string, mayWait bool) error {
+	v, err := prepare(ctx, n, Options{scheduled: true, share: scheduledShare})
 	if err != nil || !slices.ContainsFunc(v.names(), func(name string) bool { return slices.Contains(due, name) }) {
 		return err
 	}
-	_, err = v.run(ctx, ops.NewLogReporter(n.Log, "scheduled verification"))
-	return err
+	saved := readPosition(n)
+	if mayWait && saved.lacksNode(v) {
+		return nil
+	}
+	routine := node.Routine{Name: "scheduled verification", Interval: verifyInterval, Remedy: "pgha doctor --data is faster"}
+	if v.pass != "" && v.pass == saved.Pass {
+		routine.Elapsed = n.Now().Sub(saved.Started)
+	}
+	ctx, end := n.BeginRoutine(ctx, routine)
+	defer end()
+	ctx, cancel := n.WhileWorking(ctx, stallLimit)
+	defer cancel()
+	_, err = v.run(ctx, ops.NewLogReporter(n.Log, routine.Name))
+	return stall.Explain(ctx, err)
 }

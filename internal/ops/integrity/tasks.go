@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/internal/base/pace"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -23,16 +24,28 @@ var (
 
 // scanRequest has the fields of [datacheck.Scan].
 type scanRequest struct {
-	Nodes     []string `json:"nodes"`
-	Horizon   uint64   `json:"horizon"`
-	Paced     bool     `json:"paced"`
-	SizesOnly bool     `json:"sizes_only"`
+	Nodes     []string   `json:"nodes"`
+	Horizon   uint64     `json:"horizon"`
+	Paced     bool       `json:"paced"`
+	SizesOnly bool       `json:"sizes_only"`
+	Spread    bool       `json:"spread,omitzero"`
+	Share     pace.Share `json:"share,omitzero"`
+	// Pass, unless it is empty, makes the scan save its position, and resume one of the same pass.
+	Pass string `json:"pass,omitzero"`
 }
 
 type scanResult struct {
 	Bytes    int64              `json:"bytes"`
 	Findings datacheck.Findings `json:"findings"`
+	// Started is the start of the first attempt, if the scan was resumed.
+	Started time.Time `json:"started,omitzero"`
 }
+
+const (
+	// scheduledShare is halved, because a commit waits for two nodes that scan at the same time.
+	scheduledShare = pace.Scheduled / 2
+	saveInterval   = 10 * time.Second
+)
 
 var errSuperseded = errors.New("a command verifies the data instead")
 
@@ -50,6 +63,12 @@ func registerTasks(n *node.Node) {
 	scanTask.Register(n, local.run)
 	progressTask.Register(n, func(context.Context, node.None) (int64, error) { return local.bytes.Load(), nil })
 	probeTask.Register(n, func(ctx context.Context, req datacheck.ProbeRequest) ([]datacheck.Contents, error) {
+		share := pace.Unlimited
+		if req.Paced {
+			share = scheduledShare
+		}
+		ctx, stop := n.PaceWork(ctx, share)
+		defer stop()
 		return datacheck.Probe(ctx, n.Config.Postgres.DataDir, req)
 	})
 }
@@ -69,7 +88,7 @@ func CopyOn(n *node.Node, m cluster.Member) datacheck.Copy {
 
 func (l *localScan) run(ctx context.Context, req scanRequest) (scanResult, error) {
 	scan := datacheck.Scan{
-		DataDir: l.n.Config.Postgres.DataDir, Horizon: req.Horizon, Paced: req.Paced, SizesOnly: req.SizesOnly,
+		DataDir: l.n.Config.Postgres.DataDir, Horizon: req.Horizon, Paced: req.Paced, SizesOnly: req.SizesOnly, Spread: req.Spread,
 		OnProgress: func(bytes int64) { l.bytes.Add(bytes) },
 	}
 	for _, name := range req.Nodes {
@@ -95,8 +114,31 @@ func (l *localScan) run(ctx context.Context, req scanRequest) (scanResult, error
 		l.cancelPaced.Store(&cancel)
 	}
 	l.bytes.Store(0)
+	started := l.resume(&scan, req)
+	ctx, stop := l.n.PaceWork(ctx, req.Share)
+	defer stop()
 	findings, err := scan.Run(ctx)
-	return scanResult{Bytes: l.bytes.Load(), Findings: findings}, err
+	return scanResult{Bytes: l.bytes.Load(), Findings: findings, Started: started}, err
+}
+
+// resume makes a scan continue its pass. It returns the start of that pass, or zero if the scan begins at the first file.
+func (l *localScan) resume(scan *datacheck.Scan, req scanRequest) (started time.Time) {
+	if req.Pass == "" || req.SizesOnly {
+		return started
+	}
+	saved := readPosition(l.n)
+	if saved.Pass == req.Pass {
+		started = saved.Started
+		l.n.Log.Info("resuming the verification", "after", saved.After)
+	} else {
+		saved = position{Pass: req.Pass, Nodes: req.Nodes, Started: l.n.Now().UTC()}
+	}
+	scan.After, scan.SaveEvery = saved.After, saveInterval
+	scan.OnPosition = func(after string) {
+		saved.After = after
+		saved.save(l.n)
+	}
+	return started
 }
 
 // awaitTurn locks busy. A command takes precedence over the schedule.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/pace"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -28,6 +29,7 @@ type Options struct {
 	Without string
 
 	scheduled bool
+	share     pace.Share
 }
 
 // participant is a node that takes part in a verification.
@@ -45,6 +47,7 @@ type verification struct {
 	participants []*participant
 	excluded     map[string]string // the reasons, by node
 	totalBytes   uint64            // of each node, roughly
+	pass         string            // see [decidePass]
 }
 
 // Verify checks the data of the primary and of the replicas that follow it, and stores the result. Damage is not an error.
@@ -85,6 +88,9 @@ func prepare(ctx context.Context, n *node.Node, opts Options) (*verification, er
 		if reason := v.include(ctx, m, o.Leader, known[m.Name]); reason != "" {
 			v.excluded[m.Name] = reason
 		}
+	}
+	if opts.scheduled {
+		v.pass = decidePass(n.World(), v.participants)
 	}
 	return v, nil
 }
@@ -159,6 +165,7 @@ func (v *verification) run(ctx context.Context, steps ops.Steps) (api.DataReport
 	}
 	for _, p := range v.participants {
 		p.damage, p.compared = found[p.member.Name], len(v.participants) > 1
+		p.started = v.earliestStart(p.started)
 	}
 	stored, err := update(ctx, v.n, func(all states) {
 		for _, p := range v.participants {
@@ -232,13 +239,33 @@ func (v *verification) findHorizon(ctx context.Context) (uint64, error) {
 	return horizon, nil
 }
 
+// earliestStart dates a resumed verification by its first attempt: nothing is known about later damage in the files read then.
+func (v *verification) earliestStart(started time.Time) time.Time {
+	for _, p := range v.participants {
+		if first := p.result.Started; !first.IsZero() && first.Before(started) {
+			started = first
+		}
+	}
+	return started
+}
+
+func (v *verification) requestFor(p *participant, horizon uint64) scanRequest {
+	req := scanRequest{Nodes: v.names(), Horizon: horizon, Paced: v.scheduled, SizesOnly: p.sizesOnly, Pass: v.pass}
+	req.Share = v.share.For(int64(v.totalBytes))
+	req.Spread = v.pass != "" && req.Share != pace.Unlimited // known damage should be named soon
+	if v.scheduled {                                         // the size is unknown just after a restart
+		req.Share = v.share
+	}
+	return req
+}
+
 // scanAll scans the participants concurrently. The first error ends all scans.
 func (v *verification) scanAll(ctx context.Context, horizon uint64) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var scans sync.WaitGroup
 	for _, p := range v.participants {
-		req := scanRequest{Nodes: v.names(), Horizon: horizon, Paced: v.scheduled, SizesOnly: p.sizesOnly}
+		req := v.requestFor(p, horizon)
 		scans.Go(func() {
 			result, err := scanTask.RunOn(ctx, v.n, p.member, req)
 			if err != nil {

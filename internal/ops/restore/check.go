@@ -16,7 +16,13 @@ import (
 
 // CheckTask restores the latest state into a scratch directory, reads all of it, and deletes it. Findings are in the result; an
 // error means that the check could not run.
-var CheckTask = node.Task[node.None, api.RestoreCheck]{Name: "check-restore"}
+var CheckTask = node.Task[CheckRequest, api.RestoreCheck]{Name: "check-restore"}
+
+// CheckRequest is the argument of [CheckTask].
+type CheckRequest struct {
+	// Routine means that nobody waits for the check.
+	Routine bool `json:"routine,omitzero"`
+}
 
 // schedulerInterval paces the in-memory test for due work.
 const schedulerInterval = 10 * time.Second
@@ -154,7 +160,8 @@ func runCheck(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) (api
 	archiveCurrentWAL(ctx, n, c.leader, run)
 	run.IfAborted("%s deletes its copy, and the result of the previous check is kept", name)
 	run.Report("%s: restoring the newest state", name)
-	out, err := withNodeProgress(ctx, n, run, m, func() (api.RestoreCheck, error) { return CheckTask.RunOn(ctx, n, m, node.None{}) })
+	req := CheckRequest{Routine: node.IsRoutineOn(ctx, m)}
+	out, err := withNodeProgress(ctx, n, run, m, func() (api.RestoreCheck, error) { return CheckTask.RunOn(ctx, n, m, req) })
 	if err != nil {
 		return out, wrapNodeError(name, err)
 	}

@@ -8,11 +8,12 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/diskuse"
+	"pgha/internal/base/pace"
 	"pgha/internal/node"
 	"pgha/internal/ops/restore/check"
 )
 
-func (m *Manager) check(ctx context.Context, _ node.None) (api.RestoreCheck, error) {
+func (m *Manager) check(ctx context.Context, req CheckRequest) (api.RestoreCheck, error) {
 	const job = "the restore check"
 	ctx, release, err := m.beginJob(ctx, job)
 	if err != nil {
@@ -24,23 +25,30 @@ func (m *Manager) check(ctx context.Context, _ node.None) (api.RestoreCheck, err
 		return api.RestoreCheck{}, err
 	}
 	defer claim.Release()
-	c, err := m.checkCopy(ctx, claim)
+	share := pace.Manual
+	if req.Routine {
+		share = pace.Scheduled
+	}
+	c, err := m.checkCopy(ctx, claim, share)
 	return c, cmp.Or(claim.Err(), err) // a copy that was given up says nothing about the backups
 }
 
 // checkCopy restores and verifies the latest state. Without room for it, it only verifies the repository's files.
-func (m *Manager) checkCopy(ctx context.Context, claim *node.Claim) (api.RestoreCheck, error) {
+func (m *Manager) checkCopy(ctx context.Context, claim *node.Claim, share pace.Share) (api.RestoreCheck, error) {
 	c := api.RestoreCheck{Node: m.n.Config.Name, Started: m.now().UTC().Truncate(time.Second)}
 	e, err := m.engine()
 	if err != nil {
 		return c, err
 	}
+	primaryTime := m.primaryTime(ctx) // before the plan, at whose WAL a paced replay ends
 	plan, err := m.planRecovery(ctx, target{})
 	if err != nil {
 		return check.Conclude(ctx, c, asRefusal(err))
 	}
 	c.Backup, c.Size = plan.first().Label, plan.first().Size
-	primaryTime, start := m.primaryTime(ctx), time.Now()
+	ctx, stop := m.n.PaceWork(ctx, share.For(c.Size))
+	defer stop()
+	start := time.Now()
 	if spaceErr := m.admitScratch(c.Size, diskuse.Roomy); spaceErr != nil {
 		c.FilesOnly = spaceErr.Error()
 		err := e.Verify(ctx, plan.first().Repo)
@@ -55,7 +63,9 @@ func (m *Manager) checkCopy(ctx context.Context, claim *node.Claim) (api.Restore
 		return check.Conclude(ctx, c, asRefusal(err))
 	}
 	c.Backup, c.Duration = s.from.Label, time.Since(start)
+	rested := pace.Rested(ctx)
 	c, err = s.checkIntegrity(ctx, c, primaryTime)
+	c.Duration -= rested // it predicts a real restore, which never rests
 	if s.skipped != "" {
 		c.Problem = joinWarnings(c.Problem, s.skipped+": make a new one with pgha backup now --full")
 	}

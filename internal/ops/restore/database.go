@@ -15,10 +15,12 @@ import (
 	"pgha/api"
 	"pgha/internal/base/pgsession"
 	"pgha/internal/base/run"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/pg/postgres/tablerestore"
 	"pgha/internal/pg/sqladmin"
 )
 
@@ -105,6 +107,7 @@ func (m *Manager) loadDatabase(ctx context.Context, req api.RecreateRequest) ([]
 	if err != nil {
 		return nil, err
 	}
+	defer stall.Watch(ctx, loadProbe(connectToPrimary(m.n), loadProbeInterval))()
 	notes, err := sqladmin.Recreation{
 		Name: req.Database, Copy: s.connect,
 		Live: func(ctx context.Context, database string) (*pgx.Conn, error) {
@@ -131,7 +134,8 @@ func (m *Manager) pgRestore(ctx context.Context, to cluster.Member, database str
 	mode, caFile := m.n.PKI.PostgresVerification()
 	env := []string{
 		"PGHOST=" + to.Addr.String(), fmt.Sprint("PGPORT=", to.Ports.Postgres), "PGDATABASE=" + database, "PGCONNECT_TIMEOUT=30",
-		"PGSSLMODE=" + mode, "PGSSLROOTCERT=" + caFile, "PGSSLCERT=" + cert, "PGSSLKEY=" + cert, "PGAPPNAME=pgha restore",
+		"PGSSLMODE=" + mode, "PGSSLROOTCERT=" + caFile, "PGSSLCERT=" + cert, "PGSSLKEY=" + cert,
+		"PGAPPNAME=" + tablerestore.ApplicationName,
 		// The commit that admits the clients waits for the replica.
 		"PGOPTIONS=" + pgsession.SuperuserOptions(m.n.Config.PGMajor()) + " -c synchronous_commit=local",
 	}

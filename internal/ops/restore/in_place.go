@@ -28,7 +28,7 @@ import (
 // Node tasks for an in-place restore.
 var (
 	// PreflightTask checks that a node's data can be replaced, and reports the cost.
-	PreflightTask = node.Task[PreflightRequest, PreflightResult]{Name: "look-at-restore", Timeout: listTimeout, Urgent: true}
+	PreflightTask = node.Task[PreflightRequest, PreflightResult]{Name: "look-at-restore", StallLimit: stallLimit, Urgent: true}
 	// HaltTask stops PostgreSQL and keeps it stopped while the restore requires it.
 	HaltTask = node.Task[node.None, HaltResult]{Name: "halt-for-restore", StallLimit: ops.HaltTimeout + time.Minute}
 	// RebuildTask builds the restored data next to the live data and returns when it is complete.
@@ -37,7 +37,7 @@ var (
 	SwapTask = node.Task[node.None, Result]{Name: "swap-rebuilt", Timeout: 2 * time.Minute}
 	// TimelineArchivedTask reports whether the history file and first WAL of the primary's timeline are archived. Without them a
 	// later restore would follow another timeline.
-	TimelineArchivedTask = node.Task[node.None, TimelineStatus]{Name: "timeline-stored", Timeout: listTimeout, Urgent: true}
+	TimelineArchivedTask = node.Task[node.None, TimelineStatus]{Name: "timeline-stored", StallLimit: stallLimit, Urgent: true}
 )
 
 // idFormat derives an operation's ID from its start time.
@@ -49,7 +49,7 @@ const failoverTimeout = 10 * time.Second
 // replicaFollowTimeout bounds the wait for a replica, so that a full reclone does not block other operations.
 const replicaFollowTimeout = 3 * time.Minute
 
-// abortTimeout bounds the rollback of an interrupted restore.
+// abortTimeout bounds the rollback of an interrupted restore, unless PostgreSQL is stopping or recovering.
 const abortTimeout = 2 * time.Minute
 
 // PreflightRequest describes the replacement for a node's data.
@@ -682,7 +682,7 @@ func runRebuild(ctx context.Context, n *node.Node, run *ops.Run, member cluster.
 // abort cancels an operation that has not moved any data, or whose node was removed from the cluster, and restarts PostgreSQL on
 // the unchanged data. It runs even if ctx is canceled.
 func (m *Manager) abort(ctx context.Context, n *node.Node, run *ops.Run, nodeRemoved bool) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
+	ctx, cancel := n.WhileWorking(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
 	state, rev, err := m.state.FetchWithRetry(ctx)
 	if err != nil {

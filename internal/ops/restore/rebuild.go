@@ -20,12 +20,8 @@ import (
 	"pgha/internal/pg/pgtool"
 )
 
-const (
-	// markerFile identifies the operation that restored a data directory. It is written when the data is complete.
-	markerFile = "pgha.restored"
-	// shutdownTimeout bounds the shutdown checkpoint after a replay.
-	shutdownTimeout = time.Hour
-)
+// markerFile identifies the operation that restored a data directory. It is written when the data is complete.
+const markerFile = "pgha.restored"
 
 // Result describes a complete and verified restored database.
 type Result struct {

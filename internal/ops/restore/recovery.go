@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/pace"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
@@ -210,10 +211,23 @@ func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) 
 	return r.replayToPosition(ctx, c, end)
 }
 
+// lastArchived returns the WAL file with the highest position at the time of the plan.
+func (c candidate) lastArchived() (last pgbackrest.Segment) {
+	for file := range c.archived {
+		if file.Timeline <= c.timeline && segmentBefore(last, file) {
+			last = file
+		}
+	}
+	return last
+}
+
 // copyBackup has pgBackRest restore the files of a backup.
 func (r *recovery) copyBackup(ctx context.Context, e Engine, c candidate) error {
 	opts := c.restoreOptions()
 	opts.Dir, opts.KeepArchiveMode, opts.LowPriority = r.dataDir(), r.durable, r.background
+	if pace.ShareOf(ctx) != pace.Unlimited { // a paced replay might never catch up with a busy primary
+		opts.LastWAL = c.lastArchived()
+	}
 	err := r.layout(ctx, c, &opts)
 	if err == nil && r.hooks.copying != nil {
 		err = r.hooks.copying(ctx, r.Workspace, c)

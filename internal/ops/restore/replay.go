@@ -64,7 +64,8 @@ func (r *recovery) replayOnce(ctx context.Context, set map[string]string) (*scra
 	if err != nil {
 		return nil, err
 	}
-	if err := s.waitReady(ctx, r.hooks.replayed); err != nil {
+	err = s.whileWorking(ctx, func(ctx context.Context) error { return s.waitReady(ctx, r.hooks.replayed) })
+	if err != nil {
 		s.kill()
 		return nil, err
 	}

@@ -17,7 +17,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/pace"
 	"pgha/internal/base/pgsession"
+	"pgha/internal/base/stall"
 	"pgha/internal/ops/restore/external"
 	"pgha/internal/pg/maintain"
 	"pgha/internal/pg/pgbackrest"
@@ -223,8 +225,12 @@ func (w Workspace) start(ctx context.Context, background bool, options []string)
 		_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("1000"), 0) // it may have exited
 	}
 	s := &scratchServer{Workspace: w, cancel: cancel, exited: make(chan struct{})}
+	release := pace.Program(serverCtx, cmd.Process.Pid)
+	stopWatching := stall.Watch(ctx, sessionsProbe(cmd.Process.Pid))
 	go func() {
 		defer close(s.exited)
+		defer stopWatching()
+		defer release()
 		_ = cmd.Wait() // the log has the reason
 	}()
 	return s, nil
@@ -244,6 +250,7 @@ func (s *scratchServer) waitReady(ctx context.Context, replayed func(file string
 		}
 		if file := lastReplayed(s.readLogTail()); file != last {
 			last = file
+			stall.Advance(ctx)
 			if replayed != nil {
 				replayed(file)
 			}
@@ -320,8 +327,12 @@ func (s *scratchServer) destroy(ctx context.Context) error {
 
 // shutDown stops the server cleanly, so that its data is on disk and needs no recovery.
 func (s *scratchServer) shutDown(ctx context.Context) error {
-	if _, err := s.runTool(ctx, "pg_ctl", "stop", "-D", s.dataDir(),
-		"-s", "-w", "-m", "fast", "-t", fmt.Sprint(int(shutdownTimeout/time.Second))); err != nil {
+	const never = "--timeout=100000000" // pg_ctl cannot wait without a limit
+	err := s.whileWorking(ctx, func(ctx context.Context) error {
+		_, err := s.runTool(ctx, "pg_ctl", "stop", "-D", s.dataDir(), "-s", "-w", "-m", "fast", never)
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	select {

@@ -10,6 +10,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/diskuse"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -18,19 +19,16 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// listTimeout bounds a repository listing, which takes minutes with many terabytes of WAL.
-const listTimeout = time.Hour
-
 // Node tasks for the side instance: a read-only restored copy next to the live database.
 var (
 	// InspectSideTask reports a node's side instance and whether the node can restore a target.
-	InspectSideTask = node.Task[InspectRequest, SideStatus]{Name: "look-at-past", Timeout: listTimeout, Urgent: true}
+	InspectSideTask = node.Task[InspectRequest, SideStatus]{Name: "look-at-past", StallLimit: stallLimit, Urgent: true}
 	// StartSideTask restores a side instance and returns when it is ready.
 	StartSideTask = node.Task[Target, api.Beside]{Name: "show-past"}
 	// ProgressTask reports a node's restore progress without reading the repository.
 	ProgressTask = node.Task[node.None, Progress]{Name: "past-progress", Timeout: 5 * time.Second}
 	// DropSideTask stops the side instance and deletes its data.
-	DropSideTask = node.Task[node.None, SideStatus]{Name: "drop-past", Timeout: 5 * time.Minute}
+	DropSideTask = node.Task[node.None, SideStatus]{Name: "drop-past", StallLimit: stallLimit}
 )
 
 // Target is the wire form of a recovery target. The zero value is the latest state.
@@ -349,8 +347,13 @@ func (m *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req
 
 // withNodeProgress runs do and reports the progress of the node's restore.
 func withNodeProgress[T any](ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member, do func() (T, error)) (T, error) {
+	var replayed string
 	return ops.WithProgress(run, m.Name, func() (float64, string) {
 		p, _ := ProgressTask.RunOn(ctx, n, m, node.None{}) // without an answer there is no progress line
+		if p.Replayed > replayed {                         // version 0.5.0 reports no other progress
+			replayed = p.Replayed
+			stall.Advance(ctx)
+		}
 		if p.Replayed != "" {
 			return 0, replayedText + p.Replayed
 		}

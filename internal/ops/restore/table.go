@@ -14,6 +14,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -180,6 +181,7 @@ func (m *Manager) loadTable(ctx context.Context, req tableLoad) (result tableres
 			return result, s.claim.Explain(err)
 		}
 	}
+	defer stall.Watch(ctx, loadProbe(connectToPrimary(m.n), loadProbeInterval))()
 	result, err = tablerestore.Request{
 		Table: req.Table, Databases: databases, Schema: req.Schema, Source: s.connect, Live: connectToPrimary(m.n),
 		BinDir: s.BinDir, WorkDir: s.Dir, Command: s.Command,

@@ -9,7 +9,11 @@ import (
 // confirm turns the suspicions that outlast a checkpoint into findings.
 func (s *scanner) confirm(ctx context.Context) error {
 	defer func() { s.invalid, s.losses = nil, nil }()
-	err := Checkpoint(ctx, s.Copies)
+	write := writeCheckpoint
+	if s.Spread {
+		write = writeSpreadCheckpoint
+	}
+	err := checkpointAll(ctx, s.Copies, write)
 	if errors.Is(err, ErrCheckpoint) {
 		return s.confirmMissingFiles(ctx, err)
 	}

@@ -3,11 +3,11 @@ package datacheck
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -59,7 +59,8 @@ func parseRelationFile(name string) (relationFile, bool) {
 	return f, fits
 }
 
-// walkRelationFiles visits the files of all relations. tablespaceDir is this server's directory within each tablespace.
+// walkRelationFiles visits the files of all relations, in the order of their paths.
+// tablespaceDir is this server's directory within each tablespace.
 func walkRelationFiles(dataDir, tablespaceDir string, visit func(relationFile) error) error {
 	walkDatabase := func(dir string) error {
 		return forEachEntry(dataDir, dir, func(name string) error {
@@ -69,10 +70,10 @@ func walkRelationFiles(dataDir, tablespaceDir string, visit func(relationFile) e
 			return nil
 		})
 	}
-	if err := walkDatabase("global"); err != nil {
+	if err := forEachOID(dataDir, "base", walkDatabase); err != nil {
 		return err
 	}
-	if err := forEachOID(dataDir, "base", walkDatabase); err != nil {
+	if err := walkDatabase("global"); err != nil {
 		return err
 	}
 	return forEachOID(dataDir, "pg_tblspc", func(link string) error {
@@ -90,8 +91,8 @@ func forEachOID(dataDir, dir string, visit func(name string) error) error {
 	})
 }
 
-// forEachEntry visits the entries of a directory. It reads them in parts, because a database may have
-// millions of files. A directory that is missing counts as empty: the comparison shows whether it was dropped or lost.
+// forEachEntry visits the entries of a directory in the order of their names.
+// A directory that is missing counts as empty: the comparison shows whether it was dropped or lost.
 func forEachEntry(dataDir, dir string, visit func(name string) error) error {
 	d, err := fsx.OpenDir(filepath.Join(dataDir, dir))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -101,18 +102,15 @@ func forEachEntry(dataDir, dir string, visit func(name string) error) error {
 		return fmt.Errorf("list %s: %w", dir, err)
 	}
 	defer func() { _ = d.Close() }()
-	for {
-		names, err := d.Readdirnames(batchSize)
-		if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) {
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("list %s: %w", dir, err)
-		}
-		for _, name := range names {
-			if err := visit(path.Join(dir, name)); err != nil {
-				return err
-			}
+	names, err := d.Readdirnames(0)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("list %s: %w", dir, err)
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		if err := visit(path.Join(dir, name)); err != nil {
+			return err
 		}
 	}
+	return nil
 }

@@ -13,7 +13,7 @@ const batchSize = 2000
 type ProbeRequest struct {
 	Ranges  []Range `json:"ranges"`
 	Horizon uint64  `json:"horizon"`
-	Paced   bool    `json:"paced"`
+	Paced   bool    `json:"paced"` // the receiver passes a paced context to [Probe]
 }
 
 // Contents answers for one range.
@@ -27,7 +27,7 @@ func Probe(ctx context.Context, dataDir string, req ProbeRequest) ([]Contents, e
 	if len(req.Ranges) > batchSize {
 		return nil, fmt.Errorf("a request may have %d ranges, not %d", batchSize, len(req.Ranges))
 	}
-	r, err := newReader(dataDir, req.Paced)
+	r, err := newReader(dataDir)
 	if err != nil {
 		return nil, err
 	}

@@ -9,24 +9,19 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/poll"
+	"pgha/internal/base/pace"
+	"pgha/internal/base/stall"
 )
 
 const (
 	pagesPerRead = 512
 	bytesPerRead = pagesPerRead * pageSize
-	// An unpaced reader keeps this many reads in flight, because direct I/O has no read-ahead of its own.
+	// A reader that has the disk to itself keeps this many reads in flight, because direct I/O has no read-ahead of its own.
 	readAhead = 4
-	// A paced reader works for at least workSlice, and then pauses pauseFactor times as long. It thus takes a fixed share of the
-	// disk's time, and slows down when the disk or the processors are busy.
-	workSlice   = 2 * time.Millisecond
-	pauseFactor = 49
-	maxPause    = 10 * time.Second
 	// noFile is the size of a file that does not exist.
 	noFile = -1
 )
@@ -41,29 +36,25 @@ type Range struct {
 // reader reads the pages of a data directory into one buffer.
 type reader struct {
 	dataDir string
-	paced   bool
 	buffer  []byte
-	resumed time.Time
 }
 
-func newReader(dataDir string, paced bool) (*reader, error) {
+func newReader(dataDir string) (*reader, error) {
 	// Direct I/O needs aligned memory.
 	buffer, err := unix.Mmap(-1, 0, readAhead*bytesPerRead, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
 	if err != nil {
 		return nil, fmt.Errorf("allocate a buffer: %w", err)
 	}
 	_ = unix.Madvise(buffer, unix.MADV_HUGEPAGE) // contiguous memory allows larger requests to the disk
-	return &reader{dataDir: dataDir, paced: paced, buffer: buffer, resumed: time.Now()}, nil
+	return &reader{dataDir: dataDir, buffer: buffer}, nil
 }
 
 func (r *reader) close() { _ = unix.Munmap(r.buffer) }
 
-// yield pauses a paced reader whose slice is used up.
+// yield follows each request to the disk.
 func (r *reader) yield(ctx context.Context) error {
-	if worked := time.Since(r.resumed); r.paced && worked >= workSlice {
-		poll.Sleep(ctx, min(pauseFactor*worked, maxPause))
-		r.resumed = time.Now()
-	}
+	stall.Advance(ctx)
+	pace.Yield(ctx)
 	return context.Cause(ctx)
 }
 
@@ -94,7 +85,7 @@ func (r *reader) read(ctx context.Context, pages Range, visit func(number int64,
 	defer func() { _ = f.Close() }()
 	// The page cache would hide what the disk has, and lose the application's pages. Some file systems lack direct I/O.
 	_, _ = unix.FcntlInt(f.Fd(), unix.F_SETFL, unix.O_DIRECT)
-	for c := range r.chunks(int(f.Fd()), pages) {
+	for c := range r.chunks(ctx, int(f.Fd()), pages) {
 		if c.err != nil {
 			return fmt.Errorf("read %s: %w", pages.File, c.err)
 		}
@@ -118,19 +109,19 @@ type chunk struct {
 }
 
 // chunks reads a range in order. A chunk's data is valid until the next iteration.
-func (r *reader) chunks(fd int, pages Range) iter.Seq[chunk] {
-	depth := readAhead
-	if r.paced {
-		depth = 1
-	}
+func (r *reader) chunks(ctx context.Context, fd int, pages Range) iter.Seq[chunk] {
 	return func(yield func(chunk) bool) {
 		var reads sync.WaitGroup
 		defer reads.Wait() // they use the file and the buffer
 		var pending []chan chunk
 		for next := pages.From; next < pages.To || len(pending) > 0; pending = pending[1:] {
+			depth := readAhead
+			if pace.HasClients(ctx) {
+				depth = 1
+			}
 			for ; next < pages.To && len(pending) < depth; next += pagesPerRead {
 				first := next
-				slot := int(first/pagesPerRead) % depth
+				slot := int(first/pagesPerRead) % readAhead
 				buffer := r.buffer[slot*bytesPerRead:][:min(pagesPerRead, pages.To-first)*pageSize]
 				result := make(chan chunk, 1)
 				reads.Go(func() { result <- readChunk(fd, first, buffer) })

@@ -20,8 +20,15 @@ type Scan struct {
 	DataDir string
 	Copies  []Copy // including Self; the primary is the first
 	Horizon uint64 // the lowest [Server.Written]
-	// Paced leaves nearly all of the disk's time to the application.
+	// Paced asks the other copies to pace their reads. The context of [Scan.Run] paces those of this one.
 	Paced bool
+	// Spread confirms suspicions with spread checkpoints, which take minutes.
+	Spread bool
+	// After skips the files up to this one.
+	After string
+	// OnPosition, unless it is nil, receives values for After: at most one in SaveEvery, one at the end, and none after a finding.
+	OnPosition func(after string)
+	SaveEvery  time.Duration
 	// SizesOnly compares the files without reading all pages.
 	SizesOnly bool
 	// OnProgress receives the size in bytes of each finished file.
@@ -38,6 +45,7 @@ type scanner struct {
 	invalid   []Finding
 	losses    []suspectedLosses
 	found     Findings
+	saved     time.Time
 }
 
 // Run returns the confirmed findings. They hold only if no server has changed meanwhile: see [Copy.RequireUnchanged].
@@ -46,29 +54,51 @@ func (s Scan) Run(ctx context.Context) (Findings, error) {
 	if err != nil {
 		return nil, err
 	}
-	r, err := newReader(s.DataDir, s.Paced)
+	r, err := newReader(s.DataDir)
 	if err != nil {
 		return nil, err
 	}
 	defer r.close()
-	running := &scanner{Scan: s, reader: r, checksums: server.Checksums, found: Findings{}}
-	err = walkRelationFiles(s.DataDir, server.tablespaceDir, func(f relationFile) error {
-		if err := running.scanFile(ctx, f); err != nil {
-			return err
-		}
-		return running.drain(ctx, batchSize)
-	})
+	running := &scanner{Scan: s, reader: r, checksums: server.Checksums, found: Findings{}, saved: time.Now()}
+	err = walkRelationFiles(s.DataDir, server.tablespaceDir, func(f relationFile) error { return running.visit(ctx, f) })
 	if err != nil {
 		return nil, err
 	}
-	err = running.drain(ctx, 1)
+	err = running.settle(ctx)
 	return running.found, err
+}
+
+func (s *scanner) visit(ctx context.Context, f relationFile) error {
+	if f.path <= s.After {
+		return nil
+	}
+	if err := s.scanFile(ctx, f); err != nil {
+		return err
+	}
+	s.After = f.path
+	if s.hasPosition() && time.Since(s.saved) >= s.SaveEvery {
+		return s.settle(ctx)
+	}
+	return s.drain(ctx, batchSize)
+}
+
+// hasPosition is false after a finding, because a resumed scan must make it again.
+func (s *scanner) hasPosition() bool { return s.OnPosition != nil && len(s.found) == 0 }
+
+// settle completes the verification of the files so far.
+func (s *scanner) settle(ctx context.Context) error {
+	if err := s.drain(ctx, 1); err != nil {
+		return err
+	}
+	if s.hasPosition() && ctx.Err() == nil {
+		s.OnPosition(s.After)
+	}
+	s.saved = time.Now()
+	return nil
 }
 
 // drain processes the lists that have at least limit entries.
 func (s *scanner) drain(ctx context.Context, limit int) error {
-	start := time.Now()
-	defer func() { s.reader.resumed = s.reader.resumed.Add(time.Since(start)) }() // waiting for other hosts needs no pause
 	if len(s.files)+len(s.holes) >= limit {
 		if err := s.compare(ctx); err != nil {
 			return err

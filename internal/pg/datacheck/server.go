@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -11,6 +12,7 @@ import (
 
 	"pgha/internal/base/pgsession"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/stall"
 )
 
 // replayStallTimeout is how long a replica that is behind may replay nothing.
@@ -31,13 +33,16 @@ type Server struct {
 	Checksums        bool
 	ChecksumFailures int64  // as counted by PostgreSQL
 	Written          uint64 // all changes before this WAL position are in the files
-	tablespaceDir    string
+	// FilesCreated changes whenever a copy, a rewind or a restore writes the data directory. It is 0 if it is unknown.
+	FilesCreated  int64
+	tablespaceDir string
 }
 
 const inspectSQL = `
 SELECT pg_postmaster_start_time(), pg_is_in_recovery(), current_setting('data_checksums') = 'on',
        (SELECT coalesce(sum(checksum_failures), 0)::int8 FROM pg_stat_database), redo_lsn - '0/0',
        format('PG_%s_%s', current_setting('server_version_num')::int / 10000, catalog_version_no),
+       coalesce(extract(epoch FROM (pg_stat_file('global/pg_filenode.map', true)).change)::int8, 0),
        database_block_size = $1 AND blocks_per_segment = $2
   FROM pg_control_checkpoint(), pg_control_system(), pg_control_init()`
 
@@ -46,7 +51,7 @@ func (c Copy) Inspect(ctx context.Context) (s Server, err error) {
 	err = c.withSession(ctx, "postgres", func(conn *pgx.Conn) error {
 		var usualSizes bool
 		err := conn.QueryRow(ctx, inspectSQL, pageSize, pagesPerSegment).
-			Scan(&s.Started, &s.InRecovery, &s.Checksums, &s.ChecksumFailures, &s.Written, &s.tablespaceDir, &usualSizes)
+			Scan(&s.Started, &s.InRecovery, &s.Checksums, &s.ChecksumFailures, &s.Written, &s.tablespaceDir, &s.FilesCreated, &usualSizes)
 		if err == nil && !usualSizes {
 			return errors.New("only pages of 8 kB in segments of 1 GB can be verified")
 		}
@@ -87,9 +92,13 @@ func (c Copy) withSession(ctx context.Context, database string, use func(*pgx.Co
 
 // Checkpoint returns when the files of all copies have every change that the primary has made so far. The primary is the first copy.
 func Checkpoint(ctx context.Context, copies []Copy) error {
+	return checkpointAll(ctx, copies, writeCheckpoint)
+}
+
+func checkpointAll(ctx context.Context, copies []Copy, write func(context.Context, *pgx.Conn) error) error {
 	var position uint64
 	err := copies[0].withSession(ctx, "postgres", func(conn *pgx.Conn) error {
-		if err := writeCheckpoint(ctx, conn); err != nil {
+		if err := write(ctx, conn); err != nil {
 			return err
 		}
 		return conn.QueryRow(ctx, "SELECT checkpoint_lsn - '0/0' FROM pg_control_checkpoint()").Scan(&position)
@@ -102,7 +111,7 @@ func Checkpoint(ctx context.Context, copies []Copy) error {
 			if err := awaitReplayPast(ctx, conn, position); err != nil {
 				return err
 			}
-			return writeCheckpoint(ctx, conn)
+			return write(ctx, conn)
 		})
 		if err != nil {
 			return err
@@ -123,20 +132,33 @@ func writeCheckpoint(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
+// writeSpreadCheckpoint starts a backup and ends it at once, because no other statement requests such a checkpoint or restartpoint.
+func writeSpreadCheckpoint(ctx context.Context, conn *pgx.Conn) error {
+	sql := "SELECT pg_backup_start('pgha verification', false); SELECT pg_backup_stop(false)"
+	if strings.HasPrefix(conn.PgConn().ParameterStatus("server_version"), "14") {
+		sql = "SELECT pg_start_backup('pgha verification', false, false); SELECT pg_stop_backup(false, false)"
+	}
+	if _, err := conn.Exec(ctx, sql); err != nil { // a replica refuses without full_page_writes
+		return writeCheckpoint(ctx, conn)
+	}
+	return nil
+}
+
 func awaitReplayPast(ctx context.Context, conn *pgx.Conn, position uint64) error {
 	var previous uint64
-	advanced := time.Now()
-	return poll.Until(ctx, 20*time.Millisecond, 0, func() (bool, error) {
-		var replayed uint64
-		if err := conn.QueryRow(ctx, "SELECT pg_last_wal_replay_lsn() - '0/0'").Scan(&replayed); err != nil {
-			return false, err
-		}
-		if replayed != previous {
-			previous, advanced = replayed, time.Now()
-		}
-		if time.Since(advanced) > replayStallTimeout {
-			return false, fmt.Errorf("it has replayed no WAL for %s", replayStallTimeout)
-		}
-		return replayed > position, nil
+	err := stall.Run(ctx, replayStallTimeout, func(ctx context.Context) error {
+		return poll.Until(ctx, 20*time.Millisecond, 0, func() (bool, error) {
+			var replayed uint64
+			err := conn.QueryRow(ctx, "SELECT pg_last_wal_replay_lsn() - '0/0'").Scan(&replayed)
+			if replayed > previous {
+				previous = replayed
+				stall.Advance(ctx)
+			}
+			return replayed > position, err
+		})
 	})
+	if errors.Is(err, stall.ErrStalled) && ctx.Err() == nil {
+		return fmt.Errorf("it has replayed no WAL for %s", replayStallTimeout)
+	}
+	return err
 }

@@ -1,6 +1,9 @@
 package pgbackrest
 
-import "context"
+import (
+	"context"
+	"fmt"
+)
 
 // AnyRepo makes [Runner.GetFor] try all repositories.
 const AnyRepo = 0
@@ -12,4 +15,13 @@ func (r Runner) GetFor(ctx context.Context, dataDir string, repo int, name, to s
 		args = append(args, repoFlag(repo))
 	}
 	return r.runLogged(ctx, shortTimeout, nil, "archive-get", append(args, name, to)...)
+}
+
+// hideWALAfter returns the start of a restore_command that reports the end of the WAL after a segment, or "" if that is zero.
+func hideWALAfter(last Segment) string {
+	if last == (Segment{}) {
+		return ""
+	}
+	position := uint64(last.Log)<<32 | uint64(last.File)
+	return fmt.Sprintf("name=%%f; case $name in *.*) ;; *) [ $((0x${name#????????})) -le %d ] || exit 1;; esac; ", position)
 }

@@ -66,7 +66,7 @@ func (r Runner) backUpInZone(ctx context.Context, offset time.Duration, progress
 		}
 		defer func() { _ = os.Remove(r.zoneFile) }() // a leftover is harmless
 	}
-	return r.runLogged(ctx, 0, progress, "backup", args...)
+	return r.runLogged(ctx, untilStalled, progress, "backup", args...)
 }
 
 // encodeZone returns a TZif file for a fixed offset from UTC. An offset in the variable TZ itself is limited to a day.

@@ -84,7 +84,7 @@ func (p Probe) deleteStanza(ctx context.Context) error {
 	}
 	// With the explicit path, a wrong configuration file cannot delete real backups.
 	dir := fmt.Sprintf("--repo%d-path=%s", p.Repo.Number, p.Dir())
-	if err := p.Runner.runLogged(ctx, longTimeout, nil, "stanza-delete", repoFlag(p.Repo.Number), dir, "--force"); err != nil {
+	if err := p.Runner.runLogged(ctx, untilStalled, nil, "stanza-delete", repoFlag(p.Repo.Number), dir, "--force"); err != nil {
 		return stepError("delete files", err)
 	}
 	return p.Runner.runLogged(ctx, shortTimeout, nil, "start")

@@ -105,6 +105,9 @@ func (c Config) RemoteArgs(req RemoteRequest) ([]string, error) {
 	switch req.Type {
 	case RemotePostgres:
 		args = append(args, "--pg1-path="+c.DataDir, fmt.Sprintf("--pg1-port=%d", c.Port), "--pg1-socket-path="+c.SocketDir)
+		if req.ProtocolTimeout == maxProtocolSeconds { // this process waits for the checkpoint of a replica's backup
+			args = append(args, fmt.Sprint("--db-timeout=", maxQuerySeconds))
+		}
 	case RemoteRepo:
 		i := slices.IndexFunc(c.Repos, func(r Repo) bool { return r.Number == req.Repo && r.Host == "" && r.Store.Kind == Directory })
 		if i < 0 {

@@ -20,17 +20,25 @@ import (
 	"time"
 
 	"pgha/internal/base/host"
+	"pgha/internal/base/pace"
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/pgsession"
 	"pgha/internal/base/priority"
 	"pgha/internal/base/run"
+	"pgha/internal/base/stall"
 )
 
 const (
-	// shortTimeout limits commands that make a few requests, and longTimeout commands that visit all files. Backups and restores
-	// are limited only by the caller's context.
+	// shortTimeout limits commands that make a few requests.
 	shortTimeout = 2 * time.Minute
-	longTimeout  = time.Hour
+	// untilStalled replaces the timeout of commands that visit all files. They report their progress, and end after defaultStallLimit
+	// without any. Only the caller limits a backup, because the progress of its checkpoint is not visible here.
+	untilStalled      = 0
+	defaultStallLimit = time.Hour
+	// maxProtocolSeconds is the highest protocol-timeout, which limits the copy of one file. db-timeout, which limits a checkpoint,
+	// must be lower. Both default to half an hour.
+	maxProtocolSeconds = 7 * 24 * 60 * 60
+	maxQuerySeconds    = maxProtocolSeconds - 30
 	// pingTimeout limits an interactive wait for a repository that may be unreachable.
 	pingTimeout = 15 * time.Second
 	// killDelay is the time between SIGTERM and SIGKILL.
@@ -65,6 +73,8 @@ type Runner struct {
 
 	// lowPriority lowers the CPU and I/O priority.
 	lowPriority bool
+	// stallLimit replaces defaultStallLimit in tests.
+	stallLimit time.Duration
 	// zoneFile replaces UTC as the time zone.
 	zoneFile string
 	// onlyRepo holds the flag that [Runner.AsOf] needs in the commands that otherwise read all repositories.
@@ -112,7 +122,10 @@ func (r Runner) Backup(ctx context.Context, repo int, full bool, progress Progre
 	if full {
 		kind = "full"
 	}
-	args := []string{repoFlag(repo), "--type=" + kind, "--no-expire-auto"}
+	args := []string{repoFlag(repo), "--type=" + kind, "--no-expire-auto", fmt.Sprint("--db-timeout=", maxQuerySeconds)}
+	if pace.ShareOf(ctx) == pace.Scheduled { // an immediate checkpoint would take the whole disk
+		args = append(args, "--no-start-fast")
+	}
 	if r.Source != "" {
 		args = append(args, "--annotation="+sourceAnnotation+"="+r.Source)
 	}
@@ -148,6 +161,8 @@ type RestoreOptions struct {
 	KeepArchiveMode bool
 	// LowPriority yields CPU and I/O to PostgreSQL. It suits restores that cause no downtime.
 	LowPriority bool
+	// LastWAL, unless it is zero, hides all later WAL files from the recovery, on any timeline.
+	LastWAL Segment
 }
 
 func (o RestoreOptions) args() []string {
@@ -184,8 +199,8 @@ func (r Runner) Restore(ctx context.Context, o RestoreOptions, progress Progress
 	// pgBackRest waits eight times this timeout for storage that accepts connections but never responds.
 	get := RestoreCommand(r.Config, o.Dir) + " --io-timeout=5"
 	getAny := strings.Join(append([]string{get}, r.onlyRepo...), " ")
-	command := retryingRestoreCommand(get+" "+repoFlag(o.Repo), getAny, restoreRetryDelays)
-	err := r.runLogged(ctx, 0, progress, "restore", append(o.args(), "--recovery-option=restore_command="+command)...)
+	command := hideWALAfter(o.LastWAL) + retryingRestoreCommand(get+" "+repoFlag(o.Repo), getAny, restoreRetryDelays)
+	err := r.runLogged(ctx, untilStalled, progress, "restore", append(o.args(), "--recovery-option=restore_command="+command)...)
 	var e *Error
 	if errors.As(err, &e) && (e.Code == codeFormat || e.Code == codeCrypto) {
 		info, _ := r.Info(ctx) // without the list, the first message stands
@@ -210,13 +225,13 @@ func (r Runner) Remove(ctx context.Context, repo int, label string) error {
 		return &Error{Command: "expire", Message: label + " is the only full backup that the repository lists, and cannot be deleted"}
 	}
 	// With --set, pgBackRest ignores dates. Without retention-archive, it would keep all WAL.
-	return r.runLogged(ctx, longTimeout, nil, "expire", repoFlag(repo), "--set="+label,
+	return r.runLogged(ctx, untilStalled, nil, "expire", repoFlag(repo), "--set="+label,
 		fmt.Sprintf("--repo%d-retention-archive=%d", repo, remaining))
 }
 
 // Verify checks the checksums of all files in a repository. It does not detect WAL that was never archived; see [FindGaps].
 func (r Runner) Verify(ctx context.Context, repo int) error {
-	out, err := r.output(ctx, 0, "verify", repoFlag(repo), "--output=text", "--verbose")
+	out, err := r.output(ctx, untilStalled, "verify", repoFlag(repo), "--output=text", "--verbose")
 	if err != nil {
 		return err
 	}
@@ -262,7 +277,7 @@ func (r Runner) listArchive(ctx context.Context, repo int, dir string) (Archive,
 	out, in := io.Pipe()
 	done := make(chan error, 1)
 	go func() {
-		done <- r.stream(ctx, longTimeout, in, "repo-ls", repoFlag(repo), "--recurse", "--output=json", dir)
+		done <- r.stream(ctx, untilStalled, in, "repo-ls", repoFlag(repo), "--recurse", "--output=json", dir)
 		_ = in.Close()
 	}()
 	a, err := ParseArchive(out)
@@ -320,16 +335,38 @@ func Environment(major int) []string {
 	return []string{"PATH=/usr/bin:/bin", "LC_ALL=C.UTF-8", "TZ=UTC0", "PGOPTIONS=" + pgsession.SuperuserOptions(major)}
 }
 
+func (r Runner) limit(ctx context.Context, timeout time.Duration, command string) (context.Context, context.CancelFunc) {
+	switch {
+	case timeout != untilStalled:
+		return context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the repository did not answer within %s", timeout))
+	case command == "backup":
+		return context.WithCancel(ctx)
+	}
+	return stall.WithLimit(ctx, cmp.Or(r.stallLimit, defaultStallLimit))
+}
+
+// execute runs the process of a command, and reports its progress. Other short commands are none, because callers poll with them.
+func execute(ctx context.Context, cmd *exec.Cmd, timeout time.Duration, command string) error {
+	if timeout == untilStalled {
+		return pace.RunCommand(ctx, cmd)
+	}
+	err := cmd.Run()
+	if err == nil && (command == "archive-get" || command == "archive-push") {
+		stall.Advance(ctx)
+	}
+	return err
+}
+
 // run runs a command and waits for it to exit.
 func (r Runner) run(ctx context.Context, timeout time.Duration, out io.Writer, log logBuffer, command string, args ...string) error {
-	if timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the repository did not answer within %s", timeout))
-		defer cancel()
-	}
+	ctx, cancel := r.limit(ctx, timeout, command)
+	defer cancel()
 	argv := []string{cmp.Or(r.Program, Program), "--config=" + r.Config, "--stanza=" + Stanza, command}
 	if r.lowPriority || slices.Contains(lowPriorityCommands, command) {
 		argv = append([]string{"/usr/bin/nice", "-n", "10", "/usr/bin/ionice", "-c", "3"}, argv...)
+	}
+	if command == "backup" || timeout == untilStalled && pace.ShareOf(ctx) != pace.Unlimited {
+		argv = append(argv, fmt.Sprint("--protocol-timeout=", maxProtocolSeconds))
 	}
 	argv = append(argv, args...)
 	var cmd *exec.Cmd
@@ -349,7 +386,7 @@ func (r Runner) run(ctx context.Context, timeout time.Duration, out io.Writer, l
 	priority.LeaveSession(cmd)
 	cmd.Stdout, cmd.Stderr = out, log
 	run.StopGently(cmd, killDelay)
-	err := cmd.Run()
+	err := execute(ctx, cmd, timeout, command)
 	var exit *exec.ExitError
 	switch {
 	case err == nil:

@@ -14,6 +14,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"pgha/internal/base/stall"
 )
 
 // Table is a table or materialized view that has lost pages.
@@ -59,6 +61,7 @@ func Find(ctx context.Context, conn *pgx.Conn) ([]Table, error) {
 	var failure error
 	for _, r := range relations {
 		table, err := r.check(ctx, conn)
+		stall.Advance(ctx)
 		if err != nil && !isConcurrentDDL(err) {
 			failure = cmp.Or(failure, fmt.Errorf("check the length of table %s: %w", r.Table, err))
 		}

@@ -18,8 +18,6 @@ const (
 	minBackupAge = time.Hour
 	// checkRetryDelay follows a check that could not run.
 	checkRetryDelay = 3 * time.Hour
-	// checkTimeout bounds a scheduled check, which takes days for many terabytes.
-	checkTimeout = 7 * 24 * time.Hour
 )
 
 type checkHistory struct {
@@ -71,7 +69,11 @@ func (s *Schedule) RunIfDue(ctx context.Context) {
 	if err != nil || !decideCheckDue(c, now) {
 		return
 	}
-	req := api.OperationRequest{ID: Key, Actor: "schedule", Timeout: checkTimeout}
+	ctx, end := s.Node.BeginRoutine(ctx, node.Routine{
+		Name: "scheduled restore check", Interval: checkInterval, Remedy: "pgha operation shows its progress; a faster disk shortens it",
+	})
+	defer end()
+	req := api.OperationRequest{ID: Key, Actor: "schedule"}
 	// A check that cannot run shows in the log and in the age of the last result.
 	s.Runner.Do(ctx, s.Operation, req, func(api.OperationLine) {})
 	s.lastAttempt = s.Node.Clock().Correct(time.Now())

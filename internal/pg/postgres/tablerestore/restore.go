@@ -16,6 +16,9 @@ import (
 	"pgha/internal/base/asowner"
 )
 
+// ApplicationName marks the session that loads a table into the live database.
+const ApplicationName = "pgha restore"
+
 // Request describes the restore of one table.
 type Request struct {
 	Table        string   // with or without its schema
@@ -186,7 +189,7 @@ func (j *job) plan(ctx context.Context) (s selection, err error) {
 }
 
 func (j *job) begin(ctx context.Context) (err error) {
-	if err := j.exec(ctx, "BEGIN"); err != nil {
+	if err := j.exec(ctx, "BEGIN; SET LOCAL application_name = '"+ApplicationName+"'"); err != nil {
 		return err
 	}
 	j.runner, err = asowner.Begin(ctx, j.live)
