@@ -30,7 +30,9 @@ func (n *Node) PaceWork(ctx context.Context, share pace.Share) (_ context.Contex
 }
 
 const (
-	clientsInterval = 500 * time.Millisecond
+	clientsInterval = 250 * time.Millisecond
+	// WAL must grow in so many samples in a row, because a heartbeat and the start of a backup write some too.
+	clientsMinGrowth = 4
 	// clientsLinger bridges the gaps of a light load.
 	clientsLinger = 2 * time.Second
 )
@@ -44,14 +46,21 @@ SELECT coalesce(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_receive_lsn() ELS
 
 func (n *Node) watchClients(ctx context.Context, isIdle *atomic.Bool) {
 	var previous string
+	var growth int
 	var lastSeen time.Time
 	for {
 		position, isBusy := n.sampleClients(ctx)
-		if isBusy || previous != "" && position != previous {
-			lastSeen = time.Now()
+		growth++
+		if position == previous {
+			growth = 0
 		}
-		if previous != "" || position == "" {
-			isIdle.Store(time.Since(lastSeen) > clientsLinger)
+		// Clients that a busy disk has slowed down may not commit in every sample.
+		stillWrites := growth > 0 && time.Since(lastSeen) <= clientsLinger
+		if isBusy || stillWrites || growth >= clientsMinGrowth {
+			lastSeen = time.Now()
+			isIdle.Store(false)
+		} else if growth == 0 && time.Since(lastSeen) > clientsLinger {
+			isIdle.Store(true)
 		}
 		previous = position
 		if !poll.Sleep(ctx, clientsInterval) {

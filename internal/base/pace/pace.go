@@ -23,6 +23,8 @@ const (
 	Unlimited Share = 0
 	Manual    Share = 20
 	Scheduled Share = 10
+	// InDaemon is for scheduled work with the daemon's CPU priority. That delays clients on any disk, so its whole turn counts as lost.
+	InDaemon Share = 3
 )
 
 const (
@@ -117,7 +119,11 @@ func (p *pacer) endTurn() time.Duration {
 		return 0
 	}
 	p.beginTurn()
-	return decideRest(p.Share, worked, p.before.lossSince(before, worked))
+	lost := p.before.lossSince(before, worked)
+	if p.Share == InDaemon && before != nil {
+		lost = worked
+	}
+	return decideRest(p.Share, worked, lost)
 }
 
 func (p *pacer) beginTurn() {

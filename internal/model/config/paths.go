@@ -202,6 +202,9 @@ func (p Paths) FloatingHook() string { return filepath.Join(p.Etc, "floating-hoo
 // RecoveryPoint is the file in which a remote replica saves its recovery point.
 func (p Paths) RecoveryPoint() string { return filepath.Join(p.Lib, "recovery-point.json") }
 
+// Verification has the position of the scheduled verification. It is outside the data directory, so that no copy includes it.
+func (p Paths) Verification() string { return filepath.Join(p.Lib, "verification.json") }
+
 // DataPaths lists the directories that hold a node's data. Each may be a mount point or a link to another disk, and need not exist
 // yet. dataDir is PostgreSQL's data directory, or empty before setup has chosen one.
 func (p Paths) DataPaths(role cluster.NodeRole, dataDir string) []string {

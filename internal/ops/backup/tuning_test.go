@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"pgha/internal/base/pace"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
@@ -103,6 +104,22 @@ func TestFullBackupAfterUnreadableBlockMap(t *testing.T) {
 		b.host.Engine = func() (Engine, int) { return fullOnlyEngine{s, &pgbackrest.Error{Output: tc.output}}, 3 }
 		if got, err := b.takeBackup(t.Context(), Request{}); got.Full != tc.want || (err == nil) != tc.want {
 			t.Errorf("%+v: got %+v, %v", tc, got, err)
+		}
+	}
+}
+
+func TestDecideShare(t *testing.T) {
+	for _, c := range []struct {
+		routine bool
+		bytes   int64
+		earlier int
+		want    pace.Share
+	}{
+		{true, 1 << 40, 1, pace.Scheduled}, {false, 1 << 40, 1, pace.Manual},
+		{true, 1 << 40, 0, pace.Unlimited}, {true, 1 << 20, 1, pace.Unlimited},
+	} {
+		if got := decideShare(Request{Routine: c.routine}, c.bytes, make([]pgbackrest.Backup, c.earlier)); got != c.want {
+			t.Errorf("%+v: got %d", c, got)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package integrity
 
 import (
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -19,19 +18,16 @@ type position struct {
 	After   string    `json:"after"` // the last verified file
 }
 
-// positionFile is outside the data directory, so that no copy or backup includes it.
-func positionFile(n *node.Node) string { return filepath.Join(n.Paths.Lib, "verification.json") }
-
 // readPosition returns the zero value if there is no readable position.
 func readPosition(n *node.Node) (p position) {
-	if fsx.ReadJSON(positionFile(n), &p) != nil {
+	if fsx.ReadJSON(n.Paths.Verification(), &p) != nil {
 		return position{}
 	}
 	return p
 }
 
 func (p position) save(n *node.Node) {
-	if err := fsx.WriteJSON(positionFile(n), p, 0o600); err != nil {
+	if err := fsx.WriteJSON(n.Paths.Verification(), p, 0o600); err != nil {
 		n.Log.Warn("cannot save the position of the verification", "err", err)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"pgha/internal/base/pace"
 	"pgha/api"
 	"pgha/internal/base/schedule"
 	"pgha/internal/base/stall"
@@ -74,7 +75,7 @@ func dueNodes(w node.World, dataNodes []string, uptime time.Duration, now time.T
 
 // verifyDue does nothing unless a due node can take part, so that one stopped node does not make the others read all day.
 func verifyDue(ctx context.Context, n *node.Node, due []string, mayWait bool) error {
-	v, err := prepare(ctx, n, Options{scheduled: true, share: scheduledShare})
+	v, err := prepare(ctx, n, Options{scheduled: true, share: pace.InDaemon})
 	if err != nil || !slices.ContainsFunc(v.names(), func(name string) bool { return slices.Contains(due, name) }) {
 		return err
 	}

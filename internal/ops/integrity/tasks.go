@@ -41,11 +41,8 @@ type scanResult struct {
 	Started time.Time `json:"started,omitzero"`
 }
 
-const (
-	// scheduledShare is halved, because a commit waits for two nodes that scan at the same time.
-	scheduledShare = pace.Scheduled / 2
-	saveInterval   = 10 * time.Second
-)
+// saveInterval is the least time between two saved positions.
+const saveInterval = 10 * time.Second
 
 var errSuperseded = errors.New("a command verifies the data instead")
 
@@ -65,7 +62,7 @@ func registerTasks(n *node.Node) {
 	probeTask.Register(n, func(ctx context.Context, req datacheck.ProbeRequest) ([]datacheck.Contents, error) {
 		share := pace.Unlimited
 		if req.Paced {
-			share = scheduledShare
+			share = pace.InDaemon
 		}
 		ctx, stop := n.PaceWork(ctx, share)
 		defer stop()
