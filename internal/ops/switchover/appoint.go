@@ -51,14 +51,16 @@ func AppointAndExecute(ctx context.Context, n *node.Node, steps ops.Steps, targe
 
 // awaitEligible waits until target can take over or is the primary, and returns the primary.
 func awaitEligible(ctx context.Context, n *node.Node, steps ops.Steps, target string) (leader string, err error) {
-	start, wake := time.Now(), NewPatroniWaker(n)
+	patience, cancel := n.WhileWorking(ctx, appointTimeout) // a checkpoint keeps target out of the sync key
+	defer cancel()
+	wake := NewPatroniWaker(n)
 	err = poll.Report(ctx, steps, 4*pollInterval, "wait until "+target+" is in sync", func(ctx context.Context) (string, bool, error) {
 		o, _, err := observe(ctx, n)
 		_, refusal := Decide(o, target)
 		if leader = o.Leader; err == nil && (refusal == nil || leader == target) {
 			return "", true, nil
 		}
-		if time.Since(start) > appointTimeout {
+		if patience.Err() != nil {
 			return "", false, errors.Join(err, refusal)
 		}
 		wake(ctx, o.Leader)

@@ -331,6 +331,7 @@ func (t *tracker) switchOver(ctx context.Context, target string, urgent bool) er
 		steps.Report("waiting until %s has replayed its WAL; sessions that block replay are terminated", to)
 	}
 	prepare, maxDrain := newPreparation(n, steps, old, successor), cluster.MaxDrain
+	prepare.isUrgent = urgent
 	if _, hasDeadline := ctx.Deadline(); urgent && !hasDeadline {
 		prepare.isHurried, maxDrain = true, hurriedWait
 	}

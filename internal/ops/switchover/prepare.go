@@ -57,7 +57,10 @@ type preparation struct {
 	checkpoint func(context.Context, cluster.Member) error
 	catchUp    func(context.Context, CatchUpRequest) (CatchUpResult, error)
 	isArchived func(context.Context) bool
-	isHurried  bool // see hurriedWait
+	// replaySeconds returns the target's estimate for its backlog, or 0.
+	replaySeconds func(context.Context) int
+	isUrgent      bool // see Observation.Urgent
+	isHurried     bool // see hurriedWait
 
 	skipTarget bool // the target has failed a step, or runs an older version
 	replay     CatchUpResult
@@ -75,14 +78,18 @@ func newPreparation(n *node.Node, steps ops.Steps, from, to cluster.Member) *pre
 			r, err := n.FetchReport(ctx, from)
 			return err == nil && (r.Postgres.Archive == nil || r.Postgres.Archive.Waiting <= maxUnarchivedFiles)
 		},
+		replaySeconds: func(ctx context.Context) int {
+			r, _ := n.FetchReport(ctx, to) // Patroni refuses a target that is lost
+			return r.Postgres.ReplaySeconds
+		},
 		catchUp: func(ctx context.Context, req CatchUpRequest) (CatchUpResult, error) {
 			return CatchUpTask.RunOn(ctx, n, to, req)
 		},
 	}
 }
 
-// run uses at most half of the time until ctx's deadline, if there is one. It returns a refusal if [Decide] would now refuse the
-// target because of replay.
+// run uses at most half of the time until ctx's deadline, if there is one. It returns a refusal if clients would have to wait
+// long for the target's replay.
 func (p *preparation) run(ctx context.Context) error {
 	if deadline, limited := ctx.Deadline(); limited {
 		var cancel context.CancelFunc
@@ -92,8 +99,12 @@ func (p *preparation) run(ctx context.Context) error {
 	p.waitForReplay(ctx, catchUpTimeout)
 	p.steps.Report("writing a checkpoint on %s, so that it stops quickly", p.from.Name)
 	p.repeatCheckpoints(ctx)
-	if reason := (api.PostgresReport{Unreplayed: p.replay.Backlog, ReplayPaused: p.replay.Paused}).Replays(p.to.Name); reason != "" {
-		return cluster.Errorf(cluster.CodeConflict, "%s cannot take over: %s", p.to.Name, reason)
+	target := api.PostgresReport{Unreplayed: p.replay.Backlog, ReplayPaused: p.replay.Paused}
+	if target.Unreplayed > NegligibleBacklog && !p.isUrgent {
+		target.ReplaySeconds = p.replaySeconds(ctx)
+	}
+	if reasons := target.ReplayBacklog(p.to.Name).Lines(); len(reasons) > 0 {
+		return cluster.Errorf(cluster.CodeConflict, "%s cannot take over: %s", p.to.Name, reasons[0])
 	}
 	if p.replay.Backlog > NegligibleBacklog {
 		p.steps.Report("%s has not caught up: writes will wait while it replays about %s", p.to.Name, config.FormatBytes(p.replay.Backlog))

@@ -20,20 +20,26 @@ func TestPreparation(t *testing.T) {
 		replay                            CatchUpResult
 		err                               error
 		unarchived, restartpoint, refused bool
+		seconds                           int
+		urgent                            bool
 		want                              string
 	}{
 		"caught up":         {restartpoint: true},
 		"archiving backlog": {unarchived: true},
 		"older target":      {err: errors.New("unknown task"), want: "continuing without waiting"},
 		"slow replay":       {replay: CatchUpResult{Backlog: 1 << 26}, restartpoint: true, want: "n2 has not caught up"},
+		"long replay":       {replay: CatchUpResult{Backlog: 1 << 26}, seconds: 60, restartpoint: true, refused: true, want: "write less"},
+		"but urgent":        {replay: CatchUpResult{Backlog: 1 << 26}, seconds: 60, urgent: true, restartpoint: true},
 		"far behind":        {replay: CatchUpResult{Backlog: 1 << 31}, restartpoint: true, refused: true, want: "has yet to replay"},
 		"paused":            {replay: CatchUpResult{Paused: true}, restartpoint: true, refused: true, want: "pg_wal_replay_resume"},
 	} {
 		var calls, output string
 		record := func(format string, args ...any) { output += fmt.Sprintf(format, args...) }
 		p := preparation{from: cluster.Member{Name: "n1"}, to: cluster.Member{Name: "n2"},
-			steps:      &ops.Reporter{Printf: record, Detailf: record},
-			isArchived: func(context.Context) bool { return !c.unarchived },
+			steps:         &ops.Reporter{Printf: record, Detailf: record},
+			isUrgent:      c.urgent,
+			replaySeconds: func(context.Context) int { return c.seconds },
+			isArchived:    func(context.Context) bool { return !c.unarchived },
 			checkpoint: func(_ context.Context, m cluster.Member) error {
 				calls += m.Name + " "
 				return nil
