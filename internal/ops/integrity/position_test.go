@@ -18,7 +18,8 @@ func TestDecidePass(t *testing.T) {
 	passAfter := func(change func(*facts)) string {
 		var f facts
 		for _, name := range []string{"n1", "n2"} {
-			f.all = append(f.all, &participant{member: cluster.Member{Name: name}, outcome: outcome{server: datacheck.Server{FilesCreated: 1}}})
+			known := outcome{server: datacheck.Server{FilesCreated: 1}}
+			f.all = append(f.all, &participant{member: cluster.Member{Name: name}, outcome: known})
 		}
 		change(&f)
 		return decidePass(f.World, f.all)

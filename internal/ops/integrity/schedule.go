@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"pgha/internal/base/pace"
 	"pgha/api"
+	"pgha/internal/base/pace"
 	"pgha/internal/base/schedule"
 	"pgha/internal/base/stall"
 	"pgha/internal/node"

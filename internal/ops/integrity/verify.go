@@ -265,6 +265,9 @@ func (v *verification) scanAll(ctx context.Context, horizon uint64) error {
 	defer cancel(nil)
 	var scans sync.WaitGroup
 	for _, p := range v.participants {
+		if v.pass != "" {
+			go func() { cancel(p.awaitChange(ctx)) }()
+		}
 		req := v.requestFor(p, horizon)
 		scans.Go(func() {
 			result, err := scanTask.RunOn(ctx, v.n, p.member, req)
@@ -276,6 +279,17 @@ func (v *verification) scanAll(ctx context.Context, horizon uint64) error {
 	}
 	scans.Wait()
 	return context.Cause(ctx)
+}
+
+// awaitChange returns when the server has restarted or changed its role. The attempt would fail at its end, which may be days away.
+func (p *participant) awaitChange(ctx context.Context) error {
+	const interval = 30 * time.Second
+	for poll.Sleep(ctx, interval) {
+		if err := p.copy.RequireUnchanged(ctx, p.server); errors.Is(err, datacheck.ErrChanged) {
+			return err
+		}
+	}
+	return nil
 }
 
 func (v *verification) progress(ctx context.Context) (slowest float64, text string) {

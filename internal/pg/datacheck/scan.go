@@ -76,10 +76,21 @@ func (s *scanner) visit(ctx context.Context, f relationFile) error {
 		return err
 	}
 	s.After = f.path
-	if s.hasPosition() && time.Since(s.saved) >= s.SaveEvery {
-		return s.settle(ctx)
+	if s.hasPosition() && time.Since(s.saved) >= s.SaveEvery && s.maySettle() {
+		if err := s.compare(ctx); err != nil {
+			return err
+		}
+		if s.maySettle() {
+			return s.settle(ctx)
+		}
 	}
 	return s.drain(ctx, batchSize)
+}
+
+// maySettle lets suspicions collect, because each confirmation costs a checkpoint on every node.
+func (s *scanner) maySettle() bool {
+	const confirmEvery = 6 * time.Hour
+	return len(s.invalid)+len(s.losses) == 0 || time.Since(s.saved) >= confirmEvery
 }
 
 // hasPosition is false after a finding, because a resumed scan must make it again.

@@ -68,11 +68,14 @@ func IsCorruption(err error) bool {
 	return ok && (pg.Code == dataCorrupted || pg.Code == indexCorrupted || pg.Code == undefinedFile && pg.File == "md.c")
 }
 
+// ErrChanged is wrapped by the error of [Copy.RequireUnchanged].
+var ErrChanged = errors.New("has restarted or changed its role during the verification")
+
 // RequireUnchanged fails if the server has restarted or changed its role. Its files may then have been rewound or replaced.
 func (c Copy) RequireUnchanged(ctx context.Context, before Server) error {
 	now, err := c.Inspect(ctx)
 	if err == nil && (!now.Started.Equal(before.Started) || now.InRecovery != before.InRecovery) {
-		return fmt.Errorf("PostgreSQL on %s has restarted or changed its role during the verification", c.Name)
+		return fmt.Errorf("PostgreSQL on %s %w", c.Name, ErrChanged)
 	}
 	return err
 }
