@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -349,5 +350,14 @@ func (u *Upgrader) exec(ctx context.Context, dir, path string, args ...string) (
 }
 
 func (u *Upgrader) tools(binDir, workingDir string) pgtool.Tools {
-	return pgtool.Tools{BinDir: binDir, Command: u.host.DatabaseCommand, Dir: workingDir}
+	return pgtool.Tools{BinDir: binDir, Command: u.command, Dir: workingDir}
+}
+
+// command lifts the limit of a minute within which pg_upgrade's servers must start and stop. The task's stall limit remains.
+func (u *Upgrader) command(ctx context.Context, path string, args ...string) *exec.Cmd {
+	cmd := u.host.DatabaseCommand(ctx, path, args...)
+	if filepath.Base(path) == "pg_upgrade" {
+		cmd.Env = append(cmd.Environ(), "PGCTLTIMEOUT=3600")
+	}
+	return cmd
 }
