@@ -159,14 +159,20 @@ func TestCopyOfBusyPrimary(t *testing.T) {
 func TestCopyKeepsFailing(t *testing.T) {
 	c := newCopyCluster(t)
 	r := startCopy(t, c)
-	obstacle := clustertest.DataDir + "/unreadable"
-	runShell(t, c, "n1", "install -m 0 /dev/null "+obstacle)
-	signalTitled(t, c.Host("n2"), "pg_basebackup", syscall.SIGKILL)
-	limit(c, lab.DiskLimits{}, "n1")
-
+	signalTitled(t, c.Host("n2"), "pg_basebackup", syscall.SIGSTOP)
 	clustertest.Must(t, c.AddHosts(t.Context(), "n3"))
 	token := c.JoinToken(t, "n1", "token", "create", "--json")
 	clustertest.Must(t, c.Start(t.Context(), "n3", "join", "--no-service", "--yes", "--name", "n3", "--address", c.Addr("n3"), token))
+	// Both commands refuse an obstacle that exists at their start.
+	clustertest.AwaitTrue(t, "both copies", func() bool {
+		return c.Query(t, "n1", "SELECT count(*) FROM pg_stat_progress_basebackup") == "2"
+	})
+	obstacle := clustertest.DataDir + "/unreadable"
+	runShell(t, c, "n1", "install -m 0 /dev/null "+obstacle)
+	signalTitled(t, c.Host("n2"), "pg_basebackup", syscall.SIGKILL)
+	signalTitled(t, c.Host("n3"), "pg_basebackup", syscall.SIGKILL)
+	limit(c, lab.DiskLimits{}, "n1")
+
 	if err := <-r.exit; err == nil {
 		t.Error("the reinit has succeeded")
 	}
@@ -174,7 +180,6 @@ func TestCopyKeepsFailing(t *testing.T) {
 		r.awaitOutput(t, want)
 		clustertest.AwaitTrue(t, "the join to print "+want, func() bool { return strings.Contains(c.Stderr("n3"), want) })
 	}
-	t.Log(c.Stderr("n3"))
 	runShell(t, c, "n1", "rm "+obstacle)
 	requireEqualPages(t, c)
 }
