@@ -23,6 +23,9 @@ func (r results) origins() (all []origin) {
 		all = append(all, origin{idleCluster, run.System, run.Row, run.Date, run.On})
 	}
 	for _, c := range r.Costs {
+		if c.isLarge() { // their parts name their own builds
+			continue
+		}
 		part, row := c.place()
 		all = append(all, origin{part, c.System, row, c.Date, c.On})
 	}

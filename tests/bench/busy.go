@@ -21,7 +21,7 @@ const busyScale, busyAccounts = 140, busyScale * 100_000
 // busyParameters apply to all systems. They are pgha's defaults for 2 GB of memory and a disk of 80 GB.
 var busyParameters = map[string]string{"shared_buffers": "512MB", "max_wal_size": "4GB", "min_wal_size": "1GB", "wal_keep_size": "1GB"}
 
-// figures are the results of one run of a busyRow. Each is stored as a Cost, with the key as its metric.
+// figures are the results of one run of a busyRow or a largeRow. Each is stored as a Cost, with the key as its metric.
 type figures map[string]float64
 
 // busyRow is a measurement of the busy profile.
@@ -76,18 +76,23 @@ func (p *progress) pendingBusyTasks(o options) (tasks []task) {
 					if err != nil {
 						return "", errors.Join(err, h.drop(name))
 					}
-					var costs []Cost
-					var summary []string
-					for _, metric := range slices.Sorted(maps.Keys(f)) {
-						costs = append(costs, Cost{Metric: metric, Subject: row.name, Value: f[metric]})
-						summary = append(summary, metric+" "+formatShort(f[metric]))
-					}
-					return strings.Join(summary, ", "), p.addCosts(o.label(name, costs))
+					return p.addFigures(o, name, row.name, f)
 				}})
 			}
 		}
 	}
 	return tasks
+}
+
+// addFigures saves a run, and returns its summary.
+func (p *progress) addFigures(o options, system, row string, f figures) (string, error) {
+	var costs []Cost
+	var summary []string
+	for _, metric := range slices.Sorted(maps.Keys(f)) {
+		costs = append(costs, Cost{Metric: metric, Subject: row, Value: f[metric]})
+		summary = append(summary, metric+" "+formatShort(f[metric]))
+	}
+	return strings.Join(summary, ", "), p.addCosts(o.label(system, costs))
 }
 
 // busyTimeout covers filling the database and one run.

@@ -116,12 +116,14 @@ func (r *pooledRun) powerOff(ctx context.Context, c *cluster, primary string) er
 	return err
 }
 
+const hasSyncReplicaSQL = "SELECT count(*) = 1 FROM pg_stat_replication WHERE state = 'streaming' AND sync_state = 'sync'"
+
 // awaitRedundant waits until the system and PostgreSQL itself report a synchronous replica.
 func (c *cluster) awaitRedundant(ctx context.Context, primary string) error {
 	if _, err := c.awaitHealthy(ctx); err != nil {
 		return err
 	}
-	return c.awaitTrue(ctx, primary, "SELECT count(*) = 1 FROM pg_stat_replication WHERE state = 'streaming' AND sync_state = 'sync'")
+	return c.awaitTrue(ctx, primary, hasSyncReplicaSQL)
 }
 
 // measurePooled runs the pool, calls inject, which must move the primary, and waits for redundancy and the former throughput.
@@ -195,20 +197,28 @@ func throughputRestored(acks []time.Duration, rate float64) (time.Duration, bool
 // startPool starts the sessions. In a filled cluster it first fills shared_buffers, and starts each run at a checkpoint.
 func (c *cluster) startPool(ctx context.Context, primary string) (*workload, error) {
 	replica := otherDataNode(primary)
-	t, err := c.target(replica, readWritePort, c.hosts().Dial)
-	if err := errors.Join(err, c.createTables(ctx, primary)); err != nil {
+	if err := c.createTables(ctx, primary); err != nil {
 		return nil, err
 	}
-	t.Pooled, t.Delay = true, idleDelay
-	t.Timeout, t.Config.ConnectTimeout = clientTimeout, clientTimeout
-	if c.filled {
-		t.With, t.Delay = tpcbSQL, busyDelay
-		for _, h := range []string{primary, replica} {
-			if _, err := c.psql(ctx, h, "CHECKPOINT", "SELECT pg_prewarm('pgbench_accounts'), pg_prewarm('pgbench_accounts_pkey')"); err != nil {
-				return nil, err
-			}
+	if !c.filled {
+		return c.startSessions(ctx, replica, "", idleDelay)
+	}
+	for _, h := range []string{primary, replica} {
+		if _, err := c.psql(ctx, h, "CHECKPOINT", "SELECT pg_prewarm('pgbench_accounts'), pg_prewarm('pgbench_accounts_pkey')"); err != nil {
+			return nil, err
 		}
 	}
+	return c.startSessions(ctx, replica, tpcbSQL, busyDelay)
+}
+
+// startSessions starts the probers and a pool that connects through the replica's host. See [faults.Target] for with and delay.
+func (c *cluster) startSessions(ctx context.Context, replica, with string, delay time.Duration) (*workload, error) {
+	t, err := c.target(replica, readWritePort, c.hosts().Dial)
+	if err != nil {
+		return nil, err
+	}
+	t.Pooled, t.With, t.Delay = true, with, delay
+	t.Timeout, t.Config.ConnectTimeout = clientTimeout, clientTimeout
 	w, err := c.startProbers()
 	if err != nil {
 		return nil, err

@@ -168,9 +168,13 @@ func (c *cluster) fillPart(ctx context.Context, host string, part, mb int, conte
 
 // deleteData frees the disk space of the databases and backups. The logs remain.
 func (c *cluster) deleteData() error {
-	errs := []error{os.RemoveAll(c.repoDir())}
+	images, err := filepath.Glob(filepath.Join(c.dir, "hosts", "*.img"))
+	errs := []error{err, os.RemoveAll(c.repoDir())}
+	for _, image := range images {
+		errs = append(errs, os.Remove(image))
+	}
 	for _, h := range c.hosts().Hosts() {
-		errs = append(errs, os.RemoveAll(filepath.Join(h.Dir(), "lib")))
+		errs = append(errs, os.RemoveAll(filepath.Join(h.Host.Dir(), "lib")))
 	}
 	return errors.Join(errs...)
 }

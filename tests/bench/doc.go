@@ -9,6 +9,7 @@
 //   - Each run is saved immediately, so an interrupted benchmark of the same binary resumes.
 //   - A failed run is retried once at the end and does not stop the others.
 //   - Results of fewer than three runs, or with PROFILE, are printed but not written. For ROWS=stress, PROFILE selects a column.
+//     The groups cloud and growth need only one run, and name their own builds.
 //   - The page names the build of its newest result, and labels each result of another build.
 //
 // ROWS selects the scenarios, RUNS the repetitions, SYSTEMS the systems ("pgha", "stock", "tuned"), and SIZE the size in GB for

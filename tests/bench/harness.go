@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"pgha/tests/lab"
 )
 
 // harness owns the running clusters.
@@ -15,6 +17,8 @@ type harness struct {
 	dir, bin string
 	clusters map[string]*cluster
 	created  int
+	// cloudDisks applies to the clusters that are created next.
+	cloudDisks bool
 }
 
 // measure injects a fault into a cluster, creating it if needed. A cluster that does not recover is discarded.
@@ -83,9 +87,9 @@ func (h *harness) bringUp(ctx context.Context, name string, hosts []string) (*cl
 	} else if name == baselineSystem {
 		s, err = newPgha(ctx, dir, h.baselineBin(), hosts)
 	} else if name == "pgha" || name == pooledSystem {
-		s, err = newPgha(ctx, dir, h.bin, hosts)
+		s, err = newPgha(ctx, dir, h.bin, hosts, func(o *lab.Options) { o.CloudDisks = h.cloudDisks })
 	} else {
-		s, err = newStock(ctx, dir, timersBySystem[name])
+		s, err = newStock(ctx, dir, timersBySystem[name], h.cloudDisks)
 	}
 	if err != nil {
 		return nil, err

@@ -29,7 +29,7 @@ const (
 	plotFile    = "docs/benchmarks/outages.svg"
 )
 
-// defaultRuns applies unless RUNS is set. Results of fewer than minRuns are not saved.
+// defaultRuns applies unless RUNS is set. Results of fewer than minRuns are not saved, except those of largeRows.
 const defaultRuns, minRuns = 5, 3
 
 func main() {
@@ -58,6 +58,7 @@ type options struct {
 	stresses []stress
 	busy     []busyRow
 	clients  []clientRow
+	large    []largeRow
 }
 
 // costRow names the table of resources. In ROWS it means quietRow, whose clusters it shares.
@@ -107,6 +108,10 @@ func readOptions(ctx context.Context) (options, error) {
 			}
 			if chosen := clientRowsNamed(name); len(chosen) > 0 {
 				o.clients = append(o.clients, chosen...)
+				continue
+			}
+			if chosen := largeRowsNamed(name); len(chosen) > 0 {
+				o.large = append(o.large, chosen...)
 				continue
 			}
 			if steps := stepNames(name); len(steps) > 0 {
@@ -176,6 +181,10 @@ func rowNames() []string {
 	for _, r := range busyRows {
 		names = append(names, r.name)
 	}
+	names = append(names, cloudGroup, growthGroup)
+	for _, r := range largeRows {
+		names = append(names, r.name)
+	}
 	for _, r := range clientRows {
 		names = append(names, r.name)
 	}
@@ -205,7 +214,8 @@ func run(ctx context.Context) error {
 		return errors.Join(err, context.Cause(ctx))
 	}
 	publishErr := p.publish(o, err == nil)
-	return errors.Join(err, publishErr, p.checkHeadlines(o.profile), p.checkQuietGoals(), p.checkPathGoals(), p.checkRateGoals())
+	return errors.Join(err, publishErr, p.checkHeadlines(o.profile), p.checkQuietGoals(), p.checkPathGoals(), p.checkRateGoals(),
+		p.checkCloudSafety())
 }
 
 // systemNames are in the order in which they take turns.
@@ -280,6 +290,7 @@ func (p *progress) pendingTasks(o options, round int) []task {
 		tasks = append(tasks, p.pendingBusyTasks(o)...)
 		tasks = append(tasks, p.pendingStressTasks(o)...)
 		tasks = append(tasks, p.pendingScaleTasks(o)...)
+		tasks = append(tasks, p.pendingLargeTasks(o)...)
 	}
 	return tasks
 }

@@ -39,13 +39,17 @@ type workload struct {
 	nodes   []string // the nodes through which clients connect
 }
 
+func (c *cluster) newWorkload() *workload {
+	return &workload{history: faults.NewHistory(), nodes: c.dataNodes(), ids: &c.ids}
+}
+
 func (w *workload) add(name string, t faults.Target) {
 	w.clients = append(w.clients, faults.StartClient(name, t, w.history, w.ids, uint64(len(w.clients))))
 }
 
 // startProbers starts a workload with only the probers, so that their sessions are as old as a pool's when the fault occurs.
 func (c *cluster) startProbers() (*workload, error) {
-	w := &workload{history: faults.NewHistory(), nodes: c.dataNodes(), ids: &c.ids}
+	w := c.newWorkload()
 	for _, h := range w.nodes {
 		prober, err := c.target(h, postgresPort, c.hosts().Host(h).Dial)
 		if err != nil {

@@ -34,8 +34,8 @@ type pghaSystem struct {
 	reportedPause time.Duration // by the last switchover
 }
 
-func newPgha(ctx context.Context, dir, bin string, hostNames []string) (*pghaSystem, error) {
-	bed, err := testbed.New(ctx, dir, bin)
+func newPgha(ctx context.Context, dir, bin string, hostNames []string, options ...func(*lab.Options)) (*pghaSystem, error) {
+	bed, err := testbed.New(ctx, dir, bin, options...)
 	if err != nil {
 		return nil, err
 	}

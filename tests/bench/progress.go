@@ -40,6 +40,9 @@ func loadProgress(o options) (*progress, error) {
 	for _, r := range o.clients {
 		program = append(program, r.name...)
 	}
+	for _, r := range o.large {
+		program = append(program, r.name...)
+	}
 	program = fmt.Append(program, o.quiet, o.path, o.runs, o.scaleSteps, o.sizeGB, o.systems, o.profile)
 	p := &progress{dir: filepath.Join(cacheDir, fmt.Sprintf("bench-%.6x", sha256.Sum256(program)))}
 	if err := os.MkdirAll(p.dir, 0o755); err != nil {
@@ -68,7 +71,7 @@ func (p *progress) addCosts(costs []Cost) error {
 func (p *progress) publish(o options, done bool) error {
 	fmt.Println(p.render())
 	switch {
-	case o.runs < minRuns:
+	case o.runs < minRuns && !p.hasOnlyLargeRows():
 		logf("nothing is written for fewer than %d runs", minRuns)
 	case o.profile != "" && len(p.Runs)+len(p.Costs)+len(p.ScaleRuns)+len(p.ClientRuns) > 0: // only a Stress records its profile
 		logf("nothing is written with PROFILE: the page's rows say which profile they are of")

@@ -56,8 +56,8 @@ type stockSystem struct {
 // syncStandby is the role of a replica that commits wait for.
 const syncStandby = "sync_standby"
 
-func newStock(ctx context.Context, dir string, timers stockTimers) (system, error) {
-	l, err := lab.New(ctx, lab.Options{Dir: filepath.Join(dir, "hosts")})
+func newStock(ctx context.Context, dir string, timers stockTimers, cloudDisks bool) (system, error) {
+	l, err := lab.New(ctx, lab.Options{Dir: filepath.Join(dir, "hosts"), CloudDisks: cloudDisks})
 	if err != nil {
 		return nil, err
 	}

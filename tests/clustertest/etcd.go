@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"net"
 	"testing"
 	"time"
@@ -15,26 +16,36 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pgha/internal/model/pki"
+	"pgha/tests/lab"
 )
 
 // EtcdClient connects to a data node's etcd with the node's own certificate.
 func (c *Cluster) EtcdClient(t testing.TB, host string) *clientv3.Client {
 	t.Helper()
-	h := c.Host(host)
-	b, err := pki.Dir{Path: h.Path("/var/lib/pgha/pki")}.Bundle(pki.RoleNode)
+	client, err := DialEtcd(c.Host(host))
 	if err != nil {
 		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = client.Close() }) // the cluster is shutting down too
+	return client
+}
+
+// DialEtcd is EtcdClient outside a test. The caller closes the client.
+func DialEtcd(h *lab.Host) (*clientv3.Client, error) {
+	b, err := pki.Dir{Path: h.Path("/var/lib/pgha/pki")}.Bundle(pki.RoleNode)
+	if err != nil {
+		return nil, err
 	}
 	cert, err := tls.X509KeyPair(b.CertPEM, b.KeyPEM)
 	if err != nil {
-		t.Fatal(err)
+		return nil, err
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(b.CAPEM) {
-		t.Fatal("the node's certificate has no CA")
+		return nil, errors.New("the node's certificate has no CA")
 	}
 	const addr = "127.0.0.1:2379" // etcd serves only local clients
-	client, err := clientv3.New(clientv3.Config{
+	return clientv3.New(clientv3.Config{
 		Endpoints: []string{"https://" + addr}, Logger: zap.NewNop(), DialTimeout: 10 * time.Second,
 		TLS: &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: pool, ServerName: h.Addr().String(), MinVersion: tls.VersionTLS13},
 		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(RetryEtcdUnavailable),
@@ -42,11 +53,6 @@ func (c *Cluster) EtcdClient(t testing.TB, host string) *clientv3.Client {
 				return h.Dial(ctx, "tcp", addr)
 			})},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = client.Close() }) // the cluster is shutting down too
-	return client
 }
 
 // MaxEtcdAttempts limits the attempts of an etcd request that times out or is rejected because of a leader change.

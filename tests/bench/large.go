@@ -1,0 +1,96 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// cloudGroup and growthGroup select their largeRows in ROWS.
+const cloudGroup, growthGroup = "cloud", "growth"
+
+// Names of largeRows.
+const (
+	cloudSwitchover, cloudPowerOff = "cloud-switchover", "cloud-power-off"
+	cloudScheduled, cloudCopy      = "cloud-scheduled", "cloud-copy"
+	growthBytes, growthFiles       = "growth-bytes", "growth-files"
+)
+
+// largeRow measures work that grows with the data. Each run creates its own cluster and takes minutes, so one run is a result.
+type largeRow struct {
+	name, group string
+	alsoTuned   bool
+	measure     func(h *harness, ctx context.Context, system string) (figures, error)
+}
+
+var largeRows = []largeRow{
+	{cloudSwitchover, cloudGroup, true, (*harness).measureCloudSwitchover},
+	{cloudPowerOff, cloudGroup, true, (*harness).measureCloudPowerOff},
+	{cloudScheduled, cloudGroup, false, (*harness).measureScheduledWork},
+	{cloudCopy, cloudGroup, false, (*harness).measureCloudCopies},
+	{growthBytes, growthGroup, false, (*harness).measureGrowingBytes},
+	{growthFiles, growthGroup, false, (*harness).measureGrowingFiles},
+}
+
+func largeRowsNamed(name string) []largeRow {
+	return slices.DeleteFunc(slices.Clone(largeRows), func(r largeRow) bool { return r.name != name && r.group != name })
+}
+
+func (c Cost) isLarge() bool { return len(largeRowsNamed(c.Subject)) > 0 }
+
+// hasOnlyLargeRows reports whether there are results, and all of them are of largeRows.
+func (r results) hasOnlyLargeRows() bool { return len(r.Costs) > 0 && len(r.origins()) == 0 }
+
+// figureRunTime is recorded by every run of a largeRow.
+const figureRunTime = "run_seconds"
+
+func (p *progress) pendingLargeTasks(o options) (tasks []task) {
+	for _, row := range o.large {
+		for _, name := range o.systems {
+			if name != "pgha" && (name != tunedSystem || !row.alsoTuned) {
+				continue
+			}
+			for range o.runs - len(p.cost(name, figureRunTime, row.name)) {
+				tasks = append(tasks, task{name, row.name, func(ctx context.Context, h *harness) (string, error) {
+					f, err := h.measureLarge(ctx, name, row)
+					if err != nil {
+						return "", err
+					}
+					return p.addFigures(o, name, row.name, f)
+				}})
+			}
+		}
+	}
+	return tasks
+}
+
+const largeTimeout = time.Hour
+
+func (h *harness) measureLarge(ctx context.Context, system string, row largeRow) (figures, error) {
+	ctx, cancel := context.WithTimeout(ctx, largeTimeout)
+	defer cancel()
+	if err := h.close(); err != nil {
+		return nil, err
+	}
+	h.cloudDisks = row.group == cloudGroup
+	defer func() { h.cloudDisks = false }()
+	start := time.Now()
+	f, err := row.measure(h, ctx, system)
+	if err := errors.Join(err, h.close()); err != nil {
+		return nil, err
+	}
+	f[figureRunTime] = time.Since(start).Seconds()
+	return f, nil
+}
+
+// evictCaches makes the next reads of all hosts go to their disks.
+func (c *cluster) evictCaches() error {
+	for _, h := range c.hosts().Hosts() {
+		if err := h.EvictCache(); err != nil {
+			return fmt.Errorf("evict the cache of %s: %w", h.Name(), err)
+		}
+	}
+	return nil
+}
