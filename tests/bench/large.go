@@ -66,7 +66,7 @@ func (p *progress) pendingLargeTasks(o options) (tasks []task) {
 	return tasks
 }
 
-const largeTimeout = time.Hour
+const largeTimeout = 2 * time.Hour
 
 func (h *harness) measureLarge(ctx context.Context, system string, row largeRow) (figures, error) {
 	ctx, cancel := context.WithTimeout(ctx, largeTimeout)
