@@ -71,6 +71,7 @@ func (h *harness) measureScheduledWork(ctx context.Context, system string) (figu
 	if err := r.observe(ctx, func(api.Status) (bool, error) { return r.hasBackupsSince(ctx, due) }); err != nil {
 		return nil, fmt.Errorf("wait for the scheduled backups: %w", err)
 	}
+	logf("the backups have ended: %v", r.figures)
 	if err := c.evictCaches(); err != nil {
 		return nil, err
 	}

@@ -63,7 +63,9 @@ func (r results) scheduledTable() string {
 		return r.cost("pgha", activity+unitCommits, cloudScheduled).median() / seconds(activity).median()
 	}
 	var b strings.Builder
-	for _, line := range []struct{ title, activity string }{{"full backups of both nodes", activityBackup}, {"restore check", activityCheck}} {
+	for _, line := range []struct{ title, activity string }{
+		{"full backups of both nodes", activityBackup}, {"restore check", activityCheck},
+	} {
 		if took := seconds(line.activity); len(took) > 0 {
 			share := rate(line.activity) / rate(activityNone)
 			fmt.Fprintf(&b, "| %s | %d | %s | %.0f | %.0f | %.2f | at least %g%s |\n", line.title, len(took), took.summary(" s", formatInt),
@@ -78,7 +80,9 @@ func (r results) cloudCopyTable() string {
 	goal := minBandwidthShare * float64(lab.SmallCloudDisk.BytesPerSecond) / mega
 	var b strings.Builder
 	for _, step := range cloudCopySteps {
-		for _, line := range []struct{ title, unit string }{{"the whole command", unitRate}, {"from 10 % to 90 % of the data", unitSteadyRate}} {
+		for _, line := range []struct{ title, unit string }{
+			{"the whole command", unitRate}, {"from 10 % to 90 % of the data", unitSteadyRate},
+		} {
 			if rates := r.cost("pgha", step.name+line.unit, cloudCopy); len(rates) > 0 {
 				fmt.Fprintf(&b, "| %s: %s | %d | %s | at least %.0f MB/s%s |\n",
 					step.title, line.title, len(rates), rates.summary(" MB/s", formatShort), goal, missedUnless(rates.median() >= goal))
@@ -90,7 +94,8 @@ func (r results) cloudCopyTable() string {
 }
 
 func (r results) growthSection() string {
-	return r.growthTable(growthBytes, "2 GB → 20 GB") + r.growthTable(growthFiles, "10,000 → 100,000 files") + r.largeBuildLines(growthGroup)
+	return r.growthTable(growthBytes, "2 GB → 20 GB") + r.growthTable(growthFiles, "10,000 → 100,000 files") +
+		r.largeBuildLines(growthGroup)
 }
 
 func (r results) growthTable(row, title string) string {
@@ -106,12 +111,14 @@ func (r results) growthTable(row, title string) string {
 		fmt.Fprintf(&b, "| %s | %d |", step.title, runs)
 		for _, unit := range []string{unitSeconds, unitCPU} {
 			tenth, whole := medians(unit)
-			fmt.Fprintf(&b, " %s → %s s | %.1f%s |", formatShort(tenth), formatShort(whole), whole/tenth, missedUnless(whole <= growthFactor*tenth))
+			fmt.Fprintf(&b, " %s → %s s | %.1f%s |",
+				formatShort(tenth), formatShort(whole), whole/tenth, missedUnless(whole <= growthFactor*tenth))
 		}
 		tenth, whole := medians(unitMemory)
 		fmt.Fprintf(&b, " %.0f → %.0f MB%s |\n", tenth, whole, missedUnless(whole < maxDaemonMB))
 	}
-	return table("| "+title+" | runs | time | factor | CPU time | factor | daemon's peak memory |\n|---|--:|--:|--:|--:|--:|--:|", b.String())
+	return table("| "+title+" | runs | time | factor | CPU time | factor | daemon's peak memory |\n|---|--:|--:|--:|--:|--:|--:|",
+		b.String())
 }
 
 // largeBuildLines names the builds of pgha that a group has measured.
