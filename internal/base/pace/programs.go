@@ -128,9 +128,13 @@ func (p *programs) stop() {
 		stat, err := procstat.Read(pid)
 		return err != nil || stat.State == 'T'
 	})
-	if len(running) > 0 && p.guard.protect(running) == nil {
-		p.stopped = running
-		signalAll(running, unix.SIGSTOP)
+	if len(running) == 0 || p.guard.protect(running) != nil {
+		return
+	}
+	for _, pid := range running {
+		if prepareStop(pid) && unix.Kill(pid, unix.SIGSTOP) == nil {
+			p.stopped = append(p.stopped, pid)
+		}
 	}
 }
 
@@ -143,12 +147,8 @@ func (p *programs) resume() (wereStopped bool) {
 }
 
 func (p *programs) resumeLocked() {
-	signalAll(p.stopped, unix.SIGCONT)
-	p.stopped = nil
-}
-
-func signalAll(pids []int, signal unix.Signal) {
-	for _, pid := range pids {
-		_ = unix.Kill(pid, signal) // it may have exited
+	for _, pid := range p.stopped {
+		_ = unix.Kill(pid, unix.SIGCONT) // it may have exited
 	}
+	p.stopped = nil
 }
