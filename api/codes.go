@@ -308,7 +308,7 @@ var nodeCodes = []CodeInfo{
 		or(SeverityCritical).check("read-only").alerts("PghaWritesBlocked"),
 	critical(CodeCommitWait, "a commit has waited 10 seconds for a synchronous replica").check("commit-wait").alerts("PghaWritesBlocked"),
 	warning(CodeReplayStalled, "WAL replay does not advance").check("replay").alerts("PghaReplicaLags"),
-	warning(CodeReplayBehind, "WAL replay is paused, or so far behind that a failover would be slow").restart().alerts("PghaReplicaLags"),
+	warning(CodeReplayBehind, "WAL replay is paused, would delay a failover by 10 seconds, or is more than 1 GB behind").restart().alerts("PghaReplicaLags"),
 	warning(CodeWraparound, "the transaction or multixact ID age exceeds 1 billion; critical above 1.6 billion").
 		or(SeverityCritical).check("wraparound").alerts("PghaWraparound", "PghaWraparoundNear"),
 	critical(CodeConnectionsExhausted, "95% of the connection slots are in use").check("connections").alerts("PghaWritesBlocked"),

@@ -16,7 +16,7 @@ const (
 
 // IsWorking reports whether the member's PostgreSQL has been busy with this kind of work for a while, and still advances.
 func (m MemberStatus) IsWorking(kind pgwork.Kind) bool {
-	return m.Work.Kind == kind && m.Work.Elapsed >= longWork && m.Work.Steps > 0 && m.Work.Idle < stuckWork
+	return m.Work.Kind == kind && m.Work.Elapsed-m.Work.Idle >= longWork && m.Work.Idle < stuckWork
 }
 
 // DescribeWork returns the member's long work with its progress, or "".
@@ -26,7 +26,7 @@ func (m MemberStatus) DescribeWork() string {
 		pgwork.Checkpoint: "writing a checkpoint", pgwork.Recovery: "replaying WAL", pgwork.Shutdown: "shutting down",
 		pgwork.Transfer: "receiving files from the primary",
 	}[work.Kind]
-	if activity == "" || work.Elapsed < longWork {
+	if activity == "" || !m.IsWorking(work.Kind) && work.Idle < stuckWork {
 		return ""
 	}
 	progress := LagText(int64(work.Written)) + " written"

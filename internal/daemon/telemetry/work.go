@@ -19,13 +19,18 @@ func (t *Telemetry) workJob() schedule.Job {
 		Sooner: func() time.Duration { return t.Pacer.Interval(node.ReportInterval) },
 		Run: func(ctx context.Context) error {
 			work := meter.Sample(t.Config.Postgres.DataDir, t.parts.Programs.Patroni.Status().PID, time.Now())
-			if work.Kind == pgwork.Checkpoint && !t.isCheckpointAwaited(ctx) {
+			if work.Kind == pgwork.Checkpoint && !t.isReplicaKeptOutOfSync() && !t.isCheckpointAwaited(ctx) {
 				work = pgwork.Work{} // a busy server nearly always runs a timed checkpoint
 			}
 			t.SetWork(work)
 			return nil
 		},
 	}
+}
+
+// isReplicaKeptOutOfSync reports whether a chosen standby has yet to enter the sync key, which waits for a busy checkpointer.
+func (t *Telemetry) isReplicaKeptOutOfSync() bool {
+	return len(t.parts.Watcher.Latest().SyncStandbys) > 0 && len(t.World().View.Sync.Standbys) == 0
 }
 
 func (t *Telemetry) isCheckpointAwaited(ctx context.Context) (isAwaited bool) {

@@ -21,8 +21,8 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// successorTimeout bounds the wait for a restarted replica to become eligible for promotion.
-const successorTimeout = time.Minute
+// successorStallLimit applies to the wait for a restarted replica to become eligible for promotion.
+const successorStallLimit = time.Minute
 
 const pendingQueryTimeout = 5 * time.Second
 
@@ -424,13 +424,14 @@ func waitReplayed(ctx context.Context, n *node.Node, steps ops.Steps, replica, p
 
 // WaitSuccessor waits until a replica can take over. A replica is briefly ineligible after its Patroni or PostgreSQL starts.
 func WaitSuccessor(ctx context.Context, n *node.Node, steps ops.Steps) error {
-	deadline := time.Now().Add(successorTimeout)
+	patience, cancel := n.WhileWorking(ctx, successorStallLimit) // its end must not interrupt the last check
+	defer cancel()
 	return poll.Report(ctx, steps, time.Second, "wait until a replica can take over", func(ctx context.Context) (string, bool, error) {
 		o, l, err := switchover.Observe(ctx, n)
 		if err == nil {
 			_, err = switchover.Decide(o, "")
 		}
-		if err == nil || o.Paused || time.Now().After(deadline) {
+		if err == nil || o.Paused || patience.Err() != nil {
 			return "", true, err
 		}
 		if primary, err := n.Member(l.Serving()); err == nil {

@@ -19,7 +19,10 @@ func TestMeterFollowsServer(t *testing.T) {
 	dir := filepath.Join(server.Dir, "data")
 	server.SQL(t, "postgres", "CREATE TABLE t (i int)", "INSERT INTO t SELECT generate_series(1, 50000)")
 	var meter Meter
-	wait.Until(t, "the checkpointer", func() bool { return len(meter.roles.findWorkers(dir, 0).pids) == 1 })
+	wait.Until(t, "the checkpointer", func() bool {
+		found, _ := meter.roles.findWorkers(dir, 0)
+		return len(found.pids) == 1
+	})
 	now := time.Now()
 	if work := meter.Sample(dir, 0, now); work != (Work{}) {
 		t.Errorf("an idle server works: %+v", work)

@@ -30,28 +30,30 @@ var (
 	segmentName  = regexp.MustCompile(`^[0-9A-F]{24}$`)
 )
 
-func (c *roleCache) findWorkers(dataDir string, patroniPID int) workers {
-	server, err := pgdata.ReadPIDFile(dataDir)
+// findWorkers also returns the replay of a running standby that does not stream, which goes on beside its restartpoints.
+func (c *roleCache) findWorkers(dataDir string, patroniPID int) (server, replay workers) {
+	file, err := pgdata.ReadPIDFile(dataDir)
 	if err != nil {
-		return findTransfer(patroniPID)
+		return findTransfer(patroniPID), replay
 	}
-	pid := max(server.PID, -server.PID)
+	pid := max(file.PID, -file.PID)
 	if isServer, _ := pgdata.HasCwd(pid, dataDir); !isServer { // the file has outlived a crash
-		return findTransfer(patroniPID)
+		return findTransfer(patroniPID), replay
 	}
-	if server.PID < 0 { // single-user mode
-		return workers{kind: Recovery, mainPID: pid, replayPID: pid, pids: []int{pid}}
+	if file.PID < 0 { // single-user mode
+		return workers{kind: Recovery, mainPID: pid, replayPID: pid, pids: []int{pid}}, replay
 	}
 	children := c.groupChildren(pid)
 	startup, checkpointer := children["startup"], children["checkpointer"]
 	switch {
-	case server.Stopping:
-		return workers{kind: Shutdown, mainPID: pid, pids: slices.Concat(startup, checkpointer, children[otherRole])}
-	case len(startup) > 0 && (!server.Ready || len(children["walreceiver"]) == 0):
-		pids := slices.Concat(startup, checkpointer)
-		return workers{kind: Recovery, mainPID: pid, replayPID: startup[0], pids: pids, mayRest: server.Ready}
+	case file.Stopping:
+		return workers{kind: Shutdown, mainPID: pid, pids: slices.Concat(startup, checkpointer, children[otherRole])}, replay
+	case len(startup) > 0 && !file.Ready:
+		return workers{kind: Recovery, mainPID: pid, replayPID: startup[0], pids: slices.Concat(startup, checkpointer)}, replay
+	case len(startup) > 0 && len(children["walreceiver"]) == 0:
+		replay = workers{kind: Recovery, mainPID: pid, replayPID: startup[0], pids: startup, mayRest: true}
 	}
-	return workers{kind: Checkpoint, mainPID: pid, pids: checkpointer, mayRest: true}
+	return workers{kind: Checkpoint, mainPID: pid, pids: checkpointer, mayRest: true}, replay
 }
 
 // groupChildren returns the children of a postmaster by role.
