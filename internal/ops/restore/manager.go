@@ -144,7 +144,8 @@ func (m *Manager) beginJob(ctx context.Context, job string) (context.Context, fu
 	case m.daemonCtx.Err() != nil:
 		return nil, nil, cluster.Errorf(cluster.CodeUnavailable, "the daemon on %s is stopping", m.n.Config.Name)
 	case m.currentJob != "":
-		return nil, nil, cluster.Errorf(cluster.CodeConflict, "%s has to wait on %s: %s is in progress", job, m.n.Config.Name, m.currentJob)
+		const format = "%s has to wait on %s: %s is in progress; follow or cancel it with pgha operation"
+		return nil, nil, cluster.Errorf(cluster.CodeConflict, format, job, m.n.Config.Name, m.currentJob)
 	}
 	m.currentJob, m.progress = job, Progress{}
 	m.jobs.Add(1)
