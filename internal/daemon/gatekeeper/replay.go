@@ -164,7 +164,7 @@ func (k *Keeper) terminateBlocker(ctx context.Context, c *pgx.Conn, r postgres.R
 
 // isCaughtUp reports whether replay has passed goal and keeps pace. Replay stops short of a goal inside an incomplete record.
 func isCaughtUp(previous, r postgres.Replay, goal uint64) bool {
-	return !r.Blocked && r.Backlog() <= switchover.NegligibleBacklog && (r.Replayed >= goal || r.Replayed == previous.Replayed)
+	return !r.Blocked && r.Backlog() <= switchover.NegligibleBacklog && (r.Replayed >= goal || r.Replayed == previous.Replayed && !r.Busy)
 }
 
 // CatchUp implements [switchover.CatchUpTask].

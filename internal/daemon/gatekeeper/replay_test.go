@@ -33,6 +33,7 @@ func TestIsCaughtUp(t *testing.T) {
 		{Received: 300, Replayed: 200}:                true,
 		{Received: 300, Replayed: 150}:                false,
 		{Received: 200, Replayed: 100}:                true, // an incomplete record
+		{Received: 200, Replayed: 100, Busy: true}:    false,
 		{Received: 200, Replayed: 100, Blocked: true}: false,
 		{Received: 1 << 30, Replayed: 200}:            false,
 	} {

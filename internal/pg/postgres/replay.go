@@ -11,6 +11,7 @@ import (
 type Replay struct {
 	Received, Replayed uint64
 	Paused             bool
+	Busy               bool // replay computes or waits for the disk
 	Blocked            bool // replay waits for a session
 	BlockedByLock      bool // in other conflicts, PostgreSQL does not reveal the session
 	DelayConfigured    bool // the operator has set max_standby_streaming_delay
@@ -26,7 +27,8 @@ const (
 	replaySQL = `
 SELECT (greatest(pg_last_wal_receive_lsn(), replayed) - '0/0')::int8, (replayed - '0/0')::int8, pg_is_wal_replay_paused(),
        EXISTS (` + blockedStartupSQL + `), EXISTS (` + blockedStartupSQL + ` AND wait_event_type = 'Lock'),
-       (SELECT source <> 'default' FROM pg_settings WHERE name = 'max_standby_streaming_delay')
+       (SELECT source <> 'default' FROM pg_settings WHERE name = 'max_standby_streaming_delay'),
+       EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup' AND coalesce(wait_event_type, 'IO') IN ('IO', 'LWLock'))
   FROM pg_last_wal_replay_lsn() replayed`
 
 	// PostgreSQL reveals only the holders of a lock. For other conflicts, the oldest snapshot is the best evidence.
@@ -48,7 +50,7 @@ SELECT pid, coalesce(usename, '')::text, coalesce(datname, '')::text, applicatio
 // ReadReplay needs a superuser's session. It fails on a primary.
 func ReadReplay(ctx context.Context, conn *pgx.Conn) (r Replay, err error) {
 	row := conn.QueryRow(ctx, replaySQL)
-	if err := row.Scan(&r.Received, &r.Replayed, &r.Paused, &r.Blocked, &r.BlockedByLock, &r.DelayConfigured); err != nil {
+	if err := row.Scan(&r.Received, &r.Replayed, &r.Paused, &r.Blocked, &r.BlockedByLock, &r.DelayConfigured, &r.Busy); err != nil {
 		return Replay{}, fmt.Errorf("read the state of WAL replay: %w", err)
 	}
 	return r, nil
