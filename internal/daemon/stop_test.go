@@ -92,8 +92,8 @@ func TestStopFitsUnitTimeout(t *testing.T) {
 	if _, err := fmt.Sscanf(regexp.MustCompile(`TimeoutStopSec=\d+`).FindString(string(unit)), "TimeoutStopSec=%d", &seconds); err != nil {
 		t.Fatal(err)
 	}
-	if limit, worstCase :=
-		min(time.Duration(seconds)*time.Second, stopExtension), stopCheckpointLimit+stopSwitchoverLimit+stopProcessesLimit; limit <= worstCase {
+	const worstCase = stopCheckpointLimit + stopSwitchoverLimit + stopProcessesLimit
+	if limit := min(time.Duration(seconds)*time.Second, stopExtension); limit <= worstCase {
 		t.Errorf("the unit gives a stop %s, which may take %s and etcd's end", limit, worstCase)
 	}
 }

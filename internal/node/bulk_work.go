@@ -77,7 +77,7 @@ func (n *Node) sampleClients(ctx context.Context) (position string, isBusy bool)
 	return position, isBusy || ctx.Err() != nil
 }
 
-// Routine is scheduled work that nobody waits for.
+// Routine is scheduled work that no operator waits for.
 type Routine struct {
 	Name     string        // such as "scheduled backup"
 	Interval time.Duration // between two runs

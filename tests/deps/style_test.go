@@ -116,6 +116,7 @@ var mayExit = map[string]string{
 	"tests/runner/main.go main":             "it returns the exit status of go test",
 
 	"tests/clock/shifted/shifted_amd64.go init": "a test build with the wrong clock would falsify the test",
+	"tests/lab/clouddisk/server.go RunIfServer": "it is the main function of a disk's process",
 	"tests/wait/wait.go ExitWithoutLeaks":       "it ends a TestMain",
 }
 

@@ -42,7 +42,9 @@ func TestLongStops(t *testing.T) {
 			run(t, primary, replica)
 			limit(c, lab.DiskLimits{}, primary, replica)
 			c.AwaitHealthy(t)
-			wait.Until(t, "the rows on both nodes", func() bool { return sumOfPages(t, c, primary) == want && sumOfPages(t, c, replica) == want })
+			for _, node := range []string{primary, replica} {
+				wait.Until(t, "the rows on "+node, func() bool { return sumOfPages(t, c, node) == want })
+			}
 		})
 	}
 	scenario("a stopping primary switches over", func(t *testing.T, primary, replica string) {

@@ -50,7 +50,7 @@ type Progress struct {
 // Request is the argument of [BackupTask].
 type Request struct {
 	Full bool `json:"full,omitempty"`
-	// Routine means that nobody waits for the backup.
+	// Routine means that no operator waits for the backup.
 	Routine bool `json:"routine,omitzero"`
 }
 

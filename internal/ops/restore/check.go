@@ -20,7 +20,7 @@ var CheckTask = node.Task[CheckRequest, api.RestoreCheck]{Name: "check-restore"}
 
 // CheckRequest is the argument of [CheckTask].
 type CheckRequest struct {
-	// Routine means that nobody waits for the check.
+	// Routine means that no operator waits for the check.
 	Routine bool `json:"routine,omitzero"`
 }
 
