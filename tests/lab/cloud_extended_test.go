@@ -86,7 +86,7 @@ func TestStalledCloudDisk(t *testing.T) {
 		}
 		if cutPower {
 			must.Succeed(t, a.PowerOff())
-			<-ended
+			t.Log("the interrupted write has ended:", <-ended)
 		} else {
 			resume()
 			must.Succeed(t, <-ended)

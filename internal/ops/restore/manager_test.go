@@ -2,11 +2,15 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"pgha/internal/base/poll"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -18,7 +22,7 @@ type listOnlyEngine struct {
 	Engine
 	backups  []pgbackrest.Backup
 	archives map[string]pgbackrest.Archive
-	timeout  *time.Duration // receives the last WAL listing's timeout; may be nil
+	onList   func(context.Context) // runs in each WAL listing; may be nil
 }
 
 func (e listOnlyEngine) Info(context.Context) (pgbackrest.Info, error) {
@@ -26,8 +30,8 @@ func (e listOnlyEngine) Info(context.Context) (pgbackrest.Info, error) {
 }
 
 func (e listOnlyEngine) Archive(ctx context.Context, _ int, archive string) (pgbackrest.Archive, error) {
-	if deadline, ok := ctx.Deadline(); ok && e.timeout != nil {
-		*e.timeout = time.Until(deadline)
+	if e.onList != nil {
+		e.onList(ctx)
 	}
 	return e.archives[archive], nil
 }
@@ -86,11 +90,22 @@ func TestPlanRecoveryAfterUpgradeRollback(t *testing.T) {
 }
 
 // A restore begins by listing WAL, which takes minutes in a large repository.
-func TestTasksAllowSlowListing(t *testing.T) {
-	var timeout time.Duration
+func TestTasksAllowSlowListing(t *testing.T) { synctest.Test(t, testTasksAllowSlowListing) }
+
+func testTasksAllowSlowListing(t *testing.T) {
+	const worksFor = 5 * time.Hour
+	var endedAfter time.Duration
+	slowThenStuck := func(ctx context.Context) {
+		start := time.Now()
+		for time.Since(start) < worksFor && poll.Sleep(ctx, 30*time.Minute) {
+			stall.Advance(ctx)
+		}
+		<-ctx.Done()
+		endedAfter = max(endedAfter, time.Since(start))
+	}
 	backup := pgbackrest.Backup{Label: "15-1", Repo: 1, Full: true, Archive: "15-1",
 		Start: date(t, "2026-12-21 02:00:00+00"), Stop: date(t, "2026-12-21 02:00:00+00")}
-	repo := listOnlyEngine{backups: []pgbackrest.Backup{backup}, timeout: &timeout}
+	repo := listOnlyEngine{backups: []pgbackrest.Backup{backup}, onList: slowThenStuck}
 	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData},
 		config.State{}, slog.New(slog.DiscardHandler), node.Host{})
 	r := New(n, Host{Engine: func() Engine { return repo }, LocalPostgres: &fakePostgres{}})
@@ -108,9 +123,9 @@ func TestTasksAllowSlowListing(t *testing.T) {
 			return err
 		},
 	} {
-		timeout = 0
-		if err := call(); timeout < 30*time.Minute { // the call then fails for lack of WAL
-			t.Errorf("%s: there are %s for the list of WAL (%v)", name, timeout, err)
+		endedAfter = 0
+		if err := call(); endedAfter < worksFor || !errors.Is(err, stall.ErrStalled) {
+			t.Errorf("%s: the listing has ended after %s: %v", name, endedAfter, err)
 		}
 	}
 }
