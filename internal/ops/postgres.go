@@ -80,7 +80,7 @@ func (d *Downtime) StopInBackground(ctx context.Context, done func(error)) {
 	}
 	go func() {
 		defer d.Stopping.Unlock()
-		ctx, cancel := stall.WithLimit(ctx, HaltTimeout)
+		ctx, cancel := stall.WithLimit(ctx, HaltStallLimit)
 		defer cancel()
 		done(d.Postgres.StopDatabase(ctx))
 	}()

@@ -19,8 +19,8 @@ import (
 // QuorumTimeout bounds an etcd request that needs a quorum, which may be unavailable.
 const QuorumTimeout = 5 * time.Second
 
-// HaltTimeout is the stall limit of a PostgreSQL shutdown during an operation, including its checkpoint and WAL archiving.
-const HaltTimeout = 5 * time.Minute
+// HaltStallLimit is the stall limit of a PostgreSQL shutdown during an operation, including its checkpoint and WAL archiving.
+const HaltStallLimit = 5 * time.Minute
 
 // KeyMajor is the etcd key of the major upgrade's state, relative to the cluster prefix.
 const KeyMajor = "major"

@@ -3,8 +3,10 @@
 package pairs
 
 import (
+	"strings"
 	"testing"
 
+	"pgha/tests/clustertest"
 	"pgha/tests/lab"
 )
 
@@ -55,4 +57,30 @@ func TestPairsWithRemoteNode(t *testing.T) {
 		{siteMove, Remote, LostTerminal, Done},
 		{siteMove, Remote, KilledDaemon, Interrupted},
 	})
+}
+
+func TestCheckGivesWayToRestore(t *testing.T) {
+	s := newSuite(t, bin)
+	for _, flags := range [][]string{{"--beside"}, nil} {
+		tr := &Trial{Suite: s, Primary: s.AwaitHealthy(t).Leader}
+		target := tr.markPoint(t)
+		midCopy := MidCopy(RestoreWorker)
+		tr.StopAt(t, clustertest.OtherDataNode(tr.Primary), func(p lab.Proc, file string) bool {
+			return strings.Contains(file, "data.check/") && midCopy(p, file)
+		})
+		check := tr.start(t, tr.Primary, "backup", "check", "--now")
+		check.await(t, "the copy of the check", tr.isHeld)
+		restore := tr.start(t, tr.Primary, append([]string{"restore", "--yes", "--to", target}, flags...)...)
+		if err := check.wait(t); err == nil || !strings.Contains(check.output(), "gave way to the restore") {
+			t.Errorf("the check has ended with %v:\n%s", err, check.output())
+		}
+		tr.release()
+		clustertest.Must(t, restore.wait(t))
+		if flags != nil {
+			s.Model.CheckCopy(t, tr.Primary)
+			s.MustRun(t, tr.Primary, "restore", "drop", "--yes")
+		}
+	}
+	s.AwaitHealthy(t)
+	s.Model.Check(t, s.dataNodes()...)
 }

@@ -25,7 +25,7 @@ func (m *Manager) Feature(n *node.Node, local *programs.Manager, postgres pgdata
 		},
 		Tasks: func() {
 			switchover.CheckpointTask.Register(n, node.Action(func(ctx context.Context) error {
-				return stall.Run(ctx, switchover.CheckpointTimeout, m.Checkpoint)
+				return stall.Run(ctx, switchover.CheckpointStallLimit, m.Checkpoint)
 			}))
 		},
 		DataJobs: []schedule.Job{

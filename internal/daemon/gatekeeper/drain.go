@@ -23,7 +23,7 @@ import (
 
 const (
 	// plannedStopTimeout is how long Patroni may take to stop PostgreSQL, unless the checkpoint that it writes first advances.
-	plannedStopTimeout = switchover.CheckpointTimeout + switchover.HoldTimeout
+	plannedStopTimeout = switchover.CheckpointStallLimit + switchover.HoldTimeout
 	// longTransaction is the age from which a transaction is drained before the hold, so that other clients need not wait for it.
 	longTransaction = 300 * time.Millisecond
 	// maxHold limits how long new connections wait for a transaction that began just before the hold.

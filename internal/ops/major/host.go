@@ -298,7 +298,7 @@ func (u *Upgrader) halt(ctx context.Context, _ node.None) (out HaltResult, err e
 	if nodeMode == modeRunning || c.Phase == phasePrepare {
 		return out, cluster.Errorf(cluster.CodeConflict, "no upgrade requires stopping PostgreSQL on %s", u.n.Config.Name)
 	}
-	ctx, cancel := u.n.WhileWorking(context.WithoutCancel(ctx), ops.HaltTimeout, u.n.Config.Name)
+	ctx, cancel := u.n.WhileWorking(context.WithoutCancel(ctx), ops.HaltStallLimit, u.n.Config.Name)
 	defer cancel()
 	u.downtime.Hold(true)
 	if nodeMode == modePostgresOnly {

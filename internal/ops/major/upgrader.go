@@ -70,7 +70,7 @@ var (
 	// WaitPreparedTask returns when the node has applied the preparation phase.
 	WaitPreparedTask = node.Task[node.None, node.None]{Name: "ready-for-major", Timeout: time.Minute, Urgent: true}
 	// HaltTask stops PostgreSQL and returns its last checkpoint.
-	HaltTask = node.Task[node.None, HaltResult]{Name: "halt-for-major", StallLimit: ops.HaltTimeout + time.Minute, Urgent: true}
+	HaltTask = node.Task[node.None, HaltResult]{Name: "halt-for-major", StallLimit: ops.HaltStallLimit + time.Minute, Urgent: true}
 	// LinkTask runs pg_upgrade --link.
 	LinkTask = node.Task[node.None, LinkResult]{Name: "link-major", StallLimit: time.Hour, Urgent: true}
 	// RemoveOldTask deletes the old version's data and packages.

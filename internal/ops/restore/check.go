@@ -87,7 +87,7 @@ func (m *Manager) cleanUpCheck(ctx context.Context) {
 	if len(m.n.ProblemsOf(api.CodeScratchServers)) == 0 {
 		return
 	}
-	ctx, release, err := m.beginJob(ctx, "the cleanup after a restore check")
+	ctx, release, err := m.beginIdleJob(ctx, "the cleanup after a restore check")
 	if err != nil {
 		return // retried later
 	}

@@ -14,13 +14,12 @@ import (
 )
 
 func (m *Manager) check(ctx context.Context, req CheckRequest) (api.RestoreCheck, error) {
-	const job = "the restore check"
-	ctx, release, err := m.beginJob(ctx, job)
+	ctx, release, err := m.beginIdleJob(ctx, checkJobName)
 	if err != nil {
 		return api.RestoreCheck{}, err
 	}
 	defer release()
-	ctx, claim, err := m.claimBackups(ctx, job, true)
+	ctx, claim, err := m.claimBackups(ctx, checkJobName, true)
 	if err != nil {
 		return api.RestoreCheck{}, err
 	}
@@ -30,7 +29,7 @@ func (m *Manager) check(ctx context.Context, req CheckRequest) (api.RestoreCheck
 		share = pace.Scheduled
 	}
 	c, err := m.checkCopy(ctx, claim, share)
-	return c, cmp.Or(claim.Err(), err) // a copy that was given up says nothing about the backups
+	return c, cmp.Or(claim.Err(), context.Cause(ctx), err) // a copy that was given up says nothing about the backups
 }
 
 // checkCopy restores and verifies the latest state. Without room for it, it only verifies the repository's files.

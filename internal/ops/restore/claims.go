@@ -68,7 +68,9 @@ func (m *Manager) admitScratch(size int64, limit diskuse.Level) error {
 	if err := m.host.CheckMounted(); err != nil {
 		return err
 	}
-	if err := node.AdmitCopy(diskuse.Measure(m.workspace(checkName).Dir), uint64(size), limit); err != nil {
+	space := diskuse.Measure(m.workspace(checkName).Dir)
+	space.Free += m.checkCopyBytes()
+	if err := node.AdmitCopy(space, uint64(size), limit); err != nil {
 		return cluster.Errorf(cluster.CodeConflict, "the data disk of %s lacks room: %s; see pgha help full-disk", m.n.Config.Name, err)
 	}
 	return nil

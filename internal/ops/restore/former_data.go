@@ -142,7 +142,7 @@ func (m *Manager) expireFormerData(ctx context.Context, watch *formerDataWatch) 
 	if name, _ := due(*m.state.Cached()); name == "" {
 		return nil
 	}
-	ctx, release, err := m.beginJob(ctx, "the deletion of the data from before a restore")
+	ctx, release, err := m.beginIdleJob(ctx, "the deletion of the data from before a restore")
 	if err != nil {
 		return nil // retried later
 	}

@@ -30,7 +30,7 @@ var (
 	// PreflightTask checks that a node's data can be replaced, and reports the cost.
 	PreflightTask = node.Task[PreflightRequest, PreflightResult]{Name: "look-at-restore", StallLimit: stallLimit, Urgent: true}
 	// HaltTask stops PostgreSQL and keeps it stopped while the restore requires it.
-	HaltTask = node.Task[node.None, HaltResult]{Name: "halt-for-restore", StallLimit: ops.HaltTimeout + time.Minute}
+	HaltTask = node.Task[node.None, HaltResult]{Name: "halt-for-restore", StallLimit: ops.HaltStallLimit + time.Minute}
 	// RebuildTask builds the restored data next to the live data and returns when it is complete.
 	RebuildTask = node.Task[node.None, Result]{Name: "rebuild"}
 	// SwapTask replaces the live data with the restored data.
@@ -95,10 +95,7 @@ func (m *Manager) serveInPlace() {
 }
 
 func (m *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (out PreflightResult, err error) {
-	m.mu.Lock()
-	busy := m.currentJob
-	m.mu.Unlock()
-	if busy != "" {
+	if busy := m.blockingJob(); busy != "" {
 		return out, cluster.Errorf(cluster.CodeConflict, "%s is in progress on %s: follow or cancel it with pgha operation",
 			busy, m.n.Config.Name)
 	}

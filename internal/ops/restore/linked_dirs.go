@@ -296,6 +296,7 @@ func (m *Manager) planReplacement(ctx context.Context, t target) (recoveryPlan, 
 	if err != nil {
 		return plan, err
 	}
+	space[filepath.Dir(data)].Free += m.checkCopyBytes()
 	return plan, decideSpaceByDisk(space)
 }
 

@@ -49,6 +49,8 @@ type Manager struct {
 
 	mu         sync.Mutex
 	currentJob string // "" when idle
+	cancelJob  context.CancelCauseFunc
+	jobEnded   chan struct{}
 	progress   Progress
 	side       *sideInstance // nil if there is none
 
@@ -136,31 +138,6 @@ func (m *Manager) Run(ctx context.Context) error {
 	return nil
 }
 
-// beginJob admits one job at a time on this node. The returned context is also canceled when the daemon stops.
-func (m *Manager) beginJob(ctx context.Context, job string) (context.Context, func(), error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	switch {
-	case m.daemonCtx.Err() != nil:
-		return nil, nil, cluster.Errorf(cluster.CodeUnavailable, "the daemon on %s is stopping", m.n.Config.Name)
-	case m.currentJob != "":
-		const format = "%s has to wait on %s: %s is in progress; follow or cancel it with pgha operation"
-		return nil, nil, cluster.Errorf(cluster.CodeConflict, format, job, m.n.Config.Name, m.currentJob)
-	}
-	m.currentJob, m.progress = job, Progress{}
-	m.jobs.Add(1)
-	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(m.daemonCtx, func() { cancel(node.ErrDaemonStopping) })
-	return ctx, func() {
-		stop()
-		cancel(nil)
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.currentJob, m.progress = "", Progress{}
-		m.jobs.Done()
-	}, nil
-}
-
 // trackProgress returns hooks that record the progress for [ProgressTask].
 func (m *Manager) trackProgress() progressHooks {
 	update := func(change func(*Progress)) {
@@ -209,8 +186,8 @@ func (m *Manager) readControl(ctx context.Context) (pgtool.Control, error) {
 	return control, err
 }
 
-// freeSpace returns the free bytes on the live database's disk.
+// freeSpace returns the bytes that a restore can use on the live database's disk.
 func (m *Manager) freeSpace() (int64, error) {
 	free, _, err := host.DiskFree(filepath.Dir(m.n.Config.Postgres.DataDir))
-	return int64(free), err
+	return int64(free + m.checkCopyBytes()), err
 }

@@ -92,7 +92,7 @@ func (m *Manager) cleanUpAborted() {
 	if cleanedUp {
 		return
 	}
-	ctx, release, err := m.beginJob(m.daemonCtx, "the cleanup after a restore")
+	ctx, release, err := m.beginIdleJob(m.daemonCtx, "the cleanup after a restore")
 	if err != nil {
 		return // retried later
 	}
@@ -158,8 +158,9 @@ func (m *Manager) handleHalt(ctx context.Context, _ node.None) (out HaltResult, 
 	if decideMayRun(state.Current, m.n.Config.Name) {
 		return out, cluster.Errorf(cluster.CodeConflict, "no restore requires stopping PostgreSQL on %s", m.n.Config.Name)
 	}
+	m.cancelCheck("the restore of the cluster") // a replica may need the space for a new copy
 	// Finish the shutdown even if the caller disconnects.
-	stopCtx, cancel := stall.WithLimit(context.WithoutCancel(ctx), ops.HaltTimeout)
+	stopCtx, cancel := stall.WithLimit(context.WithoutCancel(ctx), ops.HaltStallLimit)
 	defer cancel()
 	if err := m.halt(stopCtx); err != nil {
 		return out, err

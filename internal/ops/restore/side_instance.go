@@ -89,10 +89,7 @@ func (m *Manager) sideInfo() *api.Beside {
 }
 
 func (m *Manager) inspectSide(ctx context.Context, req InspectRequest) (SideStatus, error) {
-	l := SideStatus{Beside: m.sideInfo()}
-	m.mu.Lock()
-	l.Busy = m.currentJob
-	m.mu.Unlock()
+	l := SideStatus{Beside: m.sideInfo(), Busy: m.blockingJob()}
 	if req.To == nil {
 		return l, nil
 	}

@@ -43,7 +43,7 @@ func (r HoldResult) String() string {
 
 var (
 	// CheckpointTask runs a checkpoint on a node.
-	CheckpointTask = node.Task[node.None, node.None]{Name: "checkpoint", Path: "/v1/checkpoint", StallLimit: CheckpointTimeout}
+	CheckpointTask = node.Task[node.None, node.None]{Name: "checkpoint", Path: "/v1/checkpoint", StallLimit: CheckpointStallLimit}
 	// HoldTask makes the primary's node hold new connections and drain its sessions as soon as Patroni is about to stop
 	// PostgreSQL. During an upgrade, no replica can take over until it has finished.
 	HoldTask = node.Task[HoldRequest, node.None]{Name: "hold", Urgent: true}
@@ -54,8 +54,8 @@ var (
 )
 
 const (
-	// CheckpointTimeout is how long the checkpoint before a stop, which keeps the shutdown short, may make no progress.
-	CheckpointTimeout = 2 * time.Minute
+	// CheckpointStallLimit is how long the checkpoint before a stop, which keeps the shutdown short, may make no progress.
+	CheckpointStallLimit = 2 * time.Minute
 	// HoldTimeout bounds how long the kernel holds new connections after the drain. PostgreSQL stops much sooner.
 	HoldTimeout = 10 * time.Second
 )
