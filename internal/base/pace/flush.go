@@ -1,7 +1,6 @@
 package pace
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -22,29 +21,23 @@ const (
 
 // openFile is a file that another process has open.
 type openFile struct {
-	pid  int
-	link string // below /proc
+	procstat.Descriptor
 	size int64
 }
 
 // changedFiles lists the files on the disks that the processes have open for writing, and that have changed since a time.
 func (d disks) changedFiles(pids []int, since time.Time) (files []openFile) {
 	for _, pid := range pids {
-		_ = procstat.Inspect(pid, func() error { // it may have exited
-			dir := fmt.Sprintf("/proc/%d/fd", pid)
-			descriptors, err := os.ReadDir(dir)
-			for _, descriptor := range descriptors {
-				link := filepath.Join(dir, descriptor.Name())
-				info, err := os.Stat(link)
-				if os.IsPermission(err) && descriptor == descriptors[0] {
-					return err
-				}
-				if err == nil && d.holds(info) && info.ModTime().After(since.Add(-timestampLag)) && isOutput(link) {
-					files = append(files, openFile{pid, link, info.Size()})
-				}
+		open, _ := procstat.Descriptors(pid) // it may have exited
+		for _, descriptor := range open {
+			if !isOutput(descriptor) {
+				continue
 			}
-			return err
-		})
+			info, err := descriptor.Stat()
+			if err == nil && d.holds(info) && info.ModTime().After(since.Add(-timestampLag)) {
+				files = append(files, openFile{descriptor, info.Size()})
+			}
+		}
 	}
 	return files
 }
@@ -55,12 +48,8 @@ func (d disks) holds(info os.FileInfo) bool {
 }
 
 // isOutput excludes the live files that a backup reads. It includes the WAL that a recovery reads: its writer has exited without a sync.
-func isOutput(link string) bool {
-	if info, err := os.Lstat(link); err == nil && info.Mode()&0o200 != 0 {
-		return true
-	}
-	path, _ := os.Readlink(link)
-	return filepath.Base(filepath.Dir(path)) == "pg_wal"
+func isOutput(descriptor procstat.Descriptor) bool {
+	return descriptor.IsWritable || filepath.Base(filepath.Dir(descriptor.Target)) == "pg_wal"
 }
 
 // flushInParts writes the files' dirty pages for as long as yield returns true. The kernel would write them later and all at once.
@@ -76,11 +65,7 @@ func flushInParts(files []openFile, yield func() bool) {
 
 // flush ignores errors. The program has its own descriptor, on which its fsync still reports a failed write.
 func (f openFile) flush(partBytes int64, yield func() bool) {
-	var fd int
-	err := procstat.Inspect(f.pid, func() (err error) {
-		fd, err = unix.Open(f.link, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOCTTY|unix.O_CLOEXEC, 0)
-		return err
-	})
+	fd, err := f.Open(unix.O_RDONLY | unix.O_NONBLOCK | unix.O_NOCTTY)
 	if err != nil {
 		return
 	}

@@ -2,8 +2,6 @@ package pace
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -28,27 +26,21 @@ func prepareStop(pid int) bool {
 
 // findOutputPipes returns descriptors with O_PATH, because the owner of a process may not open a pipe that root has created.
 func findOutputPipes(pid int) (pipes []int, err error) {
-	err = procstat.Inspect(pid, func() error {
-		dir := fmt.Sprintf("/proc/%d/fd", pid)
-		descriptors, err := os.ReadDir(dir)
-		for _, descriptor := range descriptors {
-			link := filepath.Join(dir, descriptor.Name())
-			target, err := os.Readlink(link)
-			if os.IsPermission(err) {
-				return err
-			}
-			if !strings.HasPrefix(target, "pipe:") || !isOutput(link) {
-				continue
-			}
-			pipe, err := unix.Open(link, unix.O_PATH|unix.O_CLOEXEC, 0)
-			if err != nil {
-				return err
-			}
-			pipes = append(pipes, pipe)
+	open, err := procstat.Descriptors(pid)
+	if err != nil {
+		return nil, err
+	}
+	for _, descriptor := range open {
+		if !strings.HasPrefix(descriptor.Target, "pipe:") || !descriptor.IsWritable {
+			continue
 		}
-		return err
-	})
-	return pipes, err
+		pipe, err := descriptor.Open(unix.O_PATH)
+		if err != nil {
+			return pipes, err
+		}
+		pipes = append(pipes, pipe)
+	}
+	return pipes, nil
 }
 
 // makeRoom reports whether a pipe can now take pipeBytes without a wait.

@@ -35,7 +35,7 @@ func Program(ctx context.Context, pid int) (release func()) {
 	return release
 }
 
-// RunCommand is [stall.RunCommand] at the pace of ctx.
+// RunCommand is [exec.Cmd.Run] at the pace of ctx, if it has one. It reports progress to ctx, which should be the command's own context.
 func RunCommand(ctx context.Context, cmd *exec.Cmd) error {
 	if err := cmd.Start(); err != nil {
 		return err

@@ -101,8 +101,8 @@ func (p recoveryPoints) withLabel(label string) (recoveryPoints, error) {
 		value, _, _ := strings.Cut(rest, "\n")
 		return value
 	}
-	redo, redoErr := parseLSN(field("START WAL LOCATION"))
-	checkpoint, checkpointErr := parseLSN(field("CHECKPOINT LOCATION"))
+	redo, redoErr := ParseLSN(field("START WAL LOCATION"))
+	checkpoint, checkpointErr := ParseLSN(field("CHECKPOINT LOCATION"))
 	if redoErr != nil || checkpointErr != nil || checkpoint == 0 {
 		return p, errors.New("backup_label is damaged")
 	}

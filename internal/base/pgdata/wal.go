@@ -108,8 +108,8 @@ func withRecoveryPoints(dir string, check func(recoveryPoints) error) error {
 
 func formatLSN(lsn uint64) string { return fmt.Sprintf("%X/%X", lsn>>32, uint32(lsn)) }
 
-// parseLSN reads the position at the start of a text.
-func parseLSN(text string) (uint64, error) {
+// ParseLSN reads the position at the start of a text.
+func ParseLSN(text string) (uint64, error) {
 	var high, low uint32
 	if _, err := fmt.Sscanf(text, "%X/%X", &high, &low); err != nil {
 		return 0, fmt.Errorf("%q is not a WAL position", text)

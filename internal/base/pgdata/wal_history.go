@@ -82,7 +82,7 @@ func parseHistory(timeline int, text string) (timelineHistory, error) {
 		var id int
 		var position string
 		_, scanErr := fmt.Sscanf(line, "%d %s", &id, &position)
-		end, err := parseLSN(position)
+		end, err := ParseLSN(position)
 		if scanErr != nil || err != nil || id <= parent.id || id >= timeline {
 			return nil, fmt.Errorf("pg_wal/%s is damaged", historyName(timeline))
 		}

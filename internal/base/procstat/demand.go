@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -29,13 +28,11 @@ func ReadDemand(pid int) (Demand, error) {
 	for _, thread := range threads {
 		tid, _ := strconv.Atoi(thread.Name())
 		d.Runnable = d.Runnable || isRunnable(tid)
-		children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, tid))
-		for field := range strings.FieldsSeq(string(children)) {
-			child, _ := strconv.Atoi(field)
-			childUsage, _ := processUsage(child, false)
-			d.CPU += childUsage.CPU
-			d.Runnable = d.Runnable || isRunnable(child)
-		}
+	}
+	for _, child := range childrenOfThreads(pid) {
+		childUsage, _ := processUsage(child, false)
+		d.CPU += childUsage.CPU
+		d.Runnable = d.Runnable || isRunnable(child)
 	}
 	return d, nil
 }

@@ -58,16 +58,23 @@ func (m *Meter) Sample(pids []int) (work Work) {
 // Tree lists a process and the descendants of all its threads.
 func Tree(pid int) []int {
 	tree := []int{pid}
+	for _, child := range childrenOfThreads(pid) {
+		tree = append(tree, Tree(child)...)
+	}
+	return tree
+}
+
+func childrenOfThreads(pid int) (children []int) {
 	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
 	for _, list := range lists {
-		children, _ := os.ReadFile(list) // the thread may have exited
-		for field := range strings.FieldsSeq(string(children)) {
+		text, _ := os.ReadFile(list) // the thread may have exited
+		for field := range strings.FieldsSeq(string(text)) {
 			if child, err := strconv.Atoi(field); err == nil {
-				tree = append(tree, Tree(child)...)
+				children = append(children, child)
 			}
 		}
 	}
-	return tree
+	return children
 }
 
 // Title returns the first argument of a process, which PostgreSQL overwrites with its activity, or "" if the process has exited.

@@ -2,7 +2,6 @@ package stall
 
 import (
 	"context"
-	"os/exec"
 	"time"
 
 	"pgha/internal/base/poll"
@@ -67,13 +66,4 @@ func (b *Backlog) Observe(ctx context.Context, size int64) {
 func Process(pid int) Probe {
 	var meter procstat.Meter
 	return func(context.Context) bool { return meter.Sample(procstat.Tree(pid)).Advanced }
-}
-
-// RunCommand is like [exec.Cmd.Run], and reports the program's progress to ctx, which should be the command's own context.
-func RunCommand(ctx context.Context, cmd *exec.Cmd) error {
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	defer Watch(ctx, Process(cmd.Process.Pid))()
-	return Explain(ctx, cmd.Wait())
 }

@@ -2,9 +2,6 @@ package databases
 
 import (
 	"context"
-	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"time"
@@ -64,20 +61,12 @@ func (m *Manager) findCopySender(ctx context.Context) (pid int) {
 
 // openRelation returns the file of a table or an index that a process has open, or "".
 func openRelation(pid int) (path string, isRunning bool) {
-	err := procstat.Inspect(pid, func() error {
-		dir := fmt.Sprintf("/proc/%d/fd", pid)
-		descriptors, err := os.ReadDir(dir)
-		for _, descriptor := range descriptors {
-			target, err := os.Readlink(filepath.Join(dir, descriptor.Name()))
-			if os.IsPermission(err) {
-				return err
-			}
-			if relationPath.MatchString(target) {
-				path = target
-			}
+	open, err := procstat.Descriptors(pid)
+	for _, descriptor := range open {
+		if relationPath.MatchString(descriptor.Target) {
+			path = descriptor.Target
 		}
-		return err
-	})
+	}
 	return path, err == nil
 }
 

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"syscall"
 
+	"pgha/internal/base/pace"
 	"pgha/internal/base/pgsession"
 	"pgha/internal/base/run"
-	"pgha/internal/base/stall"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 	"pgha/supervisor"
@@ -81,7 +81,7 @@ func (s singleUser) run(ctx context.Context, statements []string, queries ...str
 	cmd.Stdin = strings.NewReader(strings.Join(all, ";\n\n") + ";\n\n")
 	var out, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &stderr
-	err := stall.RunCommand(ctx, cmd) // it may begin with crash recovery
+	err := pace.RunCommand(ctx, cmd) // it may begin with crash recovery
 	// postgres exits with status 0 even if statements fail.
 	if text := postgres.ParseSingleUserError(stderr.String()); text != "" {
 		return nil, fmt.Errorf("PostgreSQL reports: %s", text)

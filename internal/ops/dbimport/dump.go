@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/asowner"
+	"pgha/internal/base/pace"
 	"pgha/internal/base/pgsession"
-	"pgha/internal/base/stall"
 )
 
 // program is one run of pg_dump or pg_restore.
@@ -33,7 +33,7 @@ func (j *job) runProgram(ctx context.Context, p program, args ...string) error {
 	cmd := j.command(ctx, filepath.Join(j.binDir, p.name), args...)
 	cmd.Env, cmd.ExtraFiles = append(cmd.Env, p.env...), p.files
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = p.in, p.out, &stderr
-	if err := stall.RunCommand(ctx, cmd); err != nil {
+	if err := pace.RunCommand(ctx, cmd); err != nil {
 		// The failed statement may contain the password of a user mapping.
 		message, _, _ := strings.Cut(stderr.String(), "Command was:")
 		message = message[max(0, strings.Index(message, p.name+": error")):]

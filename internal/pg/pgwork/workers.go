@@ -1,8 +1,6 @@
 package pgwork
 
 import (
-	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -96,24 +94,15 @@ func findTransfer(patroniPID int) workers {
 }
 
 // openSegment returns the name of the WAL segment that a process has open, or "". A server in single-user mode has no title to tell.
-func openSegment(pid int) (segment string) {
+func openSegment(pid int) string {
 	if pid == 0 {
 		return ""
 	}
-	_ = procstat.Inspect(pid, func() error { // it may have exited
-		dir := fmt.Sprintf("/proc/%d/fd", pid)
-		descriptors, err := os.ReadDir(dir)
-		for _, descriptor := range descriptors {
-			path, err := os.Readlink(filepath.Join(dir, descriptor.Name()))
-			if os.IsPermission(err) {
-				return err
-			}
-			if name := filepath.Base(path); segmentName.MatchString(name) {
-				segment = name
-				break
-			}
+	open, _ := procstat.Descriptors(pid) // it may have exited
+	for _, descriptor := range open {
+		if name := filepath.Base(descriptor.Target); segmentName.MatchString(name) {
+			return name
 		}
-		return err
-	})
-	return segment
+	}
+	return ""
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"pgha/internal/base/pgdata"
 )
 
 // An empty synchronous_standby_names releases commits only once the checkpointer has loaded it, which can take a whole checkpoint.
@@ -65,12 +67,13 @@ func streamFromEnd(ctx context.Context, conn *pgconn.PgConn) (uint64, error) {
 	if len(results) != 1 || len(results[0].Rows) != 1 || len(results[0].Rows[0]) <= positionColumn {
 		return 0, errors.New("IDENTIFY_SYSTEM has returned no position")
 	}
-	var high, low uint64
-	if _, err := fmt.Sscanf(string(results[0].Rows[0][positionColumn]), "%X/%X", &high, &low); err != nil {
+	position := string(results[0].Rows[0][positionColumn])
+	end, err := pgdata.ParseLSN(position)
+	if err != nil {
 		return 0, err
 	}
-	conn.Frontend().Send(&pgproto3.Query{String: fmt.Sprintf("START_REPLICATION PHYSICAL %X/%X", high, low)})
-	return high<<32 | low, conn.Frontend().Flush()
+	conn.Frontend().Send(&pgproto3.Query{String: "START_REPLICATION PHYSICAL " + position})
+	return end, conn.Frontend().Flush()
 }
 
 // receiveWAL returns the end of the WAL in the next message, or 0 if that has none or does not arrive within confirmInterval.
