@@ -69,7 +69,7 @@ func TestVerificationResumes(t *testing.T) {
 	loadPages(t, c, pacedMegabytes)
 	hosts := []string{"n1", "n2"}
 	// interrupt returns the time at which both nodes had saved a position, and the date that the verification gets.
-	interrupt := func(t *testing.T, command ...string) (saved, verified time.Time) {
+	interrupt := func(t *testing.T, disturb func()) (saved, verified time.Time) {
 		c.MustRun(t, "n1", "doctor", "--data")
 		position := func(host string) string { return c.Host(host).Path("/var/lib/pgha/verification.json") }
 		for _, host := range hosts {
@@ -85,7 +85,7 @@ func TestVerificationResumes(t *testing.T) {
 			})
 		}
 		saved = time.Now()
-		c.MustRun(t, "n1", command...)
+		disturb()
 		limit(c, lab.DiskLimits{}, hosts...)
 		c.AwaitStatus(t, "n1", "the verification of both nodes", func(s api.Status) bool {
 			return !slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool {
@@ -99,10 +99,17 @@ func TestVerificationResumes(t *testing.T) {
 		return saved, verified
 	}
 	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
-		if saved, verified := interrupt(t, "switchover", "--yes"); verified.After(saved) {
+		restartDaemon := func() {
+			clustertest.Must(t, c.Kill("n2"))
+			clustertest.Must(t, c.Run(t.Context(), "n2"))
+		}
+		if saved, verified := interrupt(t, restartDaemon); verified.After(saved) {
+			t.Errorf("after a restart, the verification began again at %s", verified)
+		}
+		if saved, verified := interrupt(t, func() { c.MustRun(t, "n1", "switchover", "--yes") }); verified.After(saved) {
 			t.Errorf("after a switchover, the verification began again at %s", verified)
 		}
-		if saved, verified := interrupt(t, "reinit", "n1", "--yes"); verified.Before(saved) {
+		if saved, verified := interrupt(t, func() { c.MustRun(t, "n1", "reinit", "n1", "--yes") }); verified.Before(saved) {
 			t.Errorf("a new copy counts as verified at %s, before it existed", verified)
 		}
 	})

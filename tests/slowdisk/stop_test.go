@@ -49,7 +49,8 @@ func TestLongStops(t *testing.T) {
 	}
 	scenario("a stopping primary switches over", func(t *testing.T, primary, replica string) {
 		limit(c, lab.DiskLimits{IOPS: 90}, primary)
-		clustertest.Must(t, c.Signal(primary, syscall.SIGTERM))
+		daemon, _ := c.Daemon(primary)
+		clustertest.Must(t, c.Host(primary).Signal(daemon, syscall.SIGTERM)) // c.Signal would wait for the exit
 		awaitWork(t, c, primary, pgwork.Checkpoint, 95*time.Second)
 		limit(c, lab.DiskLimits{}, primary)
 		clustertest.Must(t, c.WaitExit(clustertest.Within(t, clustertest.Timeout), primary))
