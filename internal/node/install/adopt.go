@@ -315,7 +315,11 @@ func (a *Adoption) checkLocales(ctx context.Context, rows [][]string) error {
 			continue
 		}
 		known[r[0]] = true
-		if _, err := a.server.showParameter(ctx, "lc_monetary", "lc_monetary="+r[0]); err != nil {
+		_, err := a.server.showParameter(ctx, "lc_monetary", "lc_monetary="+r[0])
+		if ctx.Err() != nil {
+			return fmt.Errorf("check the locale %q: %w", r[0], context.Cause(ctx))
+		}
+		if err != nil {
 			return fmt.Errorf("the database %q needs the locale %q, which this host lacks: generate it (dpkg-reconfigure locales), "+
 				"and try again", r[1], r[0])
 		}

@@ -35,6 +35,9 @@ func PreviewAdoption(ctx context.Context, binDir, dir string, to Destination) ([
 	found, err := readCatalog(func(queries ...string) ([][][]string, error) {
 		return a.queryRunning(ctx, info.Major, to.Node.Address, queries)
 	})
+	if ctx.Err() != nil { // a password would not help
+		return nil, fmt.Errorf("read the running server's catalogs: %w", context.Cause(ctx))
+	}
 	if err != nil {
 		return append(to.Notes(dir), fmt.Sprintf("this list is incomplete, because pgha cannot read the running server's roles, sessions "+
 			"and settings (%v): repeat the dry run with the password of %s in the variable PGPASSWORD", err, patroni.Superuser)), nil

@@ -16,6 +16,7 @@ import (
 	"pgha/internal/base/pace"
 	"pgha/internal/base/pgsession"
 	"pgha/internal/base/run"
+	"pgha/internal/base/stall"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 	"pgha/supervisor"
@@ -87,7 +88,7 @@ func (s singleUser) run(ctx context.Context, statements []string, queries ...str
 		return nil, fmt.Errorf("PostgreSQL reports: %s", text)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("run PostgreSQL in single-user mode: %w", err)
+		return nil, fmt.Errorf("run PostgreSQL in single-user mode: %w", stall.Explain(ctx, err))
 	}
 	return parseResults(out.String(), len(queries))
 }

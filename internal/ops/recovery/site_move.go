@@ -178,7 +178,7 @@ func (r *Recovery) awaitMoveStep(ctx context.Context, run *ops.Run, pending func
 		return text, text == "", nil
 	})
 	if errors.Is(err, stall.ErrStalled) {
-		return fmt.Errorf("gave up after %s of waiting %s: see pgha status", moveStallLimit, waitsFor)
+		return fmt.Errorf("gave up after %s without progress, waiting %s: see pgha status", moveStallLimit, waitsFor)
 	}
 	return err
 }

@@ -154,6 +154,13 @@ def case(name, each_second):
     pgha_transfer.watch(runner, str(top), Mock(wait=wait))
     print(name + ':', len(seconds) // 10 * 10 if runner.stall else 'lives')
 
+def rewind(runner, switches):
+    runner._process.name = lambda: 'pg_rewind'
+    runner._process.children = list
+    runner._process.num_ctx_switches = lambda: switches
+
+case('rewind with pauses', lambda runner, second: rewind(runner, second // pgha_transfer.SILENCE_SECONDS))
+case('rewind that stops', lambda runner, second: rewind(runner, min(second, 400)))
 case('only WAL arrives', lambda runner, second: None)
 case('slow checkpoint', lambda runner, second: second % 100 or (top / 'primary-checkpoint').write_text(str(second)))
 case('stuck checkpoint', lambda runner, second: None)
@@ -165,7 +172,8 @@ case('WAL after the last file', lambda runner, second: None)
 
 func TestLauncherWaitsForSlowTransfers(t *testing.T) {
 	runLauncherScript(t, idleTransfers, "\nonly WAL arrives: 300\n", "\nslow checkpoint: lives\n", "\nstuck checkpoint: 300\n",
-		"\nno primary: 300\n", "\nnew primary: 10\n", "\nWAL after the last file: lives\n")
+		"\nno primary: 300\n", "\nnew primary: 10\n", "\nWAL after the last file: lives\n",
+		"\nrewind with pauses: lives\n", "\nrewind that stops: 700\n")
 }
 
 const branchPoints = `
