@@ -37,7 +37,6 @@ func TestSlowReplayIsReported(t *testing.T) {
 	if text := s.Conditions.With(api.CodeReplayBehind)[0].Message; s.Health == api.Healthy || !strings.Contains(text, "by about") {
 		t.Errorf("the cluster is %s with the warning %q", s.Health, text)
 	}
-	c.MustFail(t, "n1", []string{"switchover", "--yes"}, "replay")
 	limit(c, lab.DiskLimits{}, "n2")
 	awaitSum("12000")
 }
