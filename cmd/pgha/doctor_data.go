@@ -56,6 +56,12 @@ func printDataReport(w io.Writer, report api.DataReport) {
 		isDamaged = isDamaged || data.IsDamaged()
 		lacksChecksums = lacksChecksums || data.NoChecksums
 	}
+	if len(report.NotChecked) > 0 {
+		fmt.Fprintln(w, "Not checked (pgha help verification):")
+	}
+	for _, subject := range report.NotChecked {
+		fmt.Fprintln(w, "  "+api.Printable(subject))
+	}
 	if isDamaged {
 		printToDo(w, []string{"repair it: " + api.RepairCommand})
 	}

@@ -7,6 +7,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/age"
 	"pgha/internal/base/fsx"
+	"pgha/internal/node/keep"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/datacheck"
 )
@@ -79,8 +80,7 @@ func decideState(state api.DataState, o outcome) api.DataState {
 		Verified: o.started, Intact: state.Intact, BackupRead: state.BackupRead, Damage: o.damage,
 		NoChecksums: !o.server.Checksums, NotCompared: !o.compared, ChecksumFailures: o.server.ChecksumFailures,
 	}
-	wasCutOff := len(state.Damage) >= datacheck.MaxFindings
-	next.MayLackMore = !o.compared && (wasCutOff || state.MayLackMore)
+	next.MayLackMore = !o.compared && (keep.LacksRows(state) || state.MayLackMore)
 	switch {
 	case o.byBackup:
 		next.Skipped = state.Skipped + 1

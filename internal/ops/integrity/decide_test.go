@@ -73,19 +73,11 @@ func TestDecideSchedule(t *testing.T) {
 	}
 }
 
-func TestDecideRewind(t *testing.T) {
+func TestOnlyComparisonEndsDoubt(t *testing.T) {
 	cutOff := api.DataState{Damage: slices.Repeat(orders, datacheck.MaxFindings)}
-	for _, c := range []struct {
-		primary            api.DataState
-		restoring, allowed bool
-	}{
-		{api.DataState{}, false, true}, {damaged, false, false}, {reported, false, false}, {damaged, true, true},
-		{decideState(damaged, outcome{before: damaged}), false, true},
-		{decideState(cutOff, outcome{before: cutOff}), false, false},
-		{decideState(cutOff, outcome{before: cutOff, compared: true}), false, true},
-	} {
-		if err := decideRewind("n1", c.primary, c.restoring); (err == nil) != c.allowed {
-			t.Errorf("%+v: %v", c, err)
+	for _, compared := range []bool{false, true} {
+		if got := decideState(cutOff, outcome{before: cutOff, compared: compared}); got.MayLackMore == compared {
+			t.Errorf("compared %v: got %+v", compared, got)
 		}
 	}
 }

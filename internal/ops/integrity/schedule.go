@@ -59,8 +59,12 @@ func verificationJob(n *node.Node, isPrimary func() bool) schedule.Job {
 	}
 }
 
+func isDataBeingReplaced(w node.World) bool {
+	return w.Restoring != nil || w.Major != nil && !w.Major.Serves
+}
+
 func dueNodes(w node.World, dataNodes []string, uptime time.Duration, now time.Time) (due []string) {
-	if w.Restoring != nil || w.Major != nil && !w.Major.Serves {
+	if isDataBeingReplaced(w) {
 		return nil
 	}
 	for _, name := range dataNodes {

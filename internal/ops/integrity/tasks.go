@@ -20,6 +20,8 @@ var (
 	scanTask     = node.Task[scanRequest, scanResult]{Name: "scan-data"}
 	progressTask = node.Task[node.None, int64]{Name: "scan-data-progress", Timeout: 5 * time.Second}
 	probeTask    = node.Task[datacheck.ProbeRequest, []datacheck.Contents]{Name: "probe-data"}
+	// compareTask is a scan that does not wait for another one, which may take days.
+	compareTask = node.Task[scanRequest, scanResult]{Name: "compare-data"}
 )
 
 // scanRequest has the fields of [datacheck.Scan].
@@ -58,6 +60,13 @@ type localScan struct {
 func registerTasks(n *node.Node) {
 	local := &localScan{n: n}
 	scanTask.Register(n, local.run)
+	compareTask.Register(n, func(ctx context.Context, req scanRequest) (scanResult, error) {
+		separate := &localScan{n: n}
+		return separate.run(ctx, req)
+	})
+	truncationTask.Register(n, func(ctx context.Context, req truncationRequest) (datacheck.Truncations, error) {
+		return findTruncatedHere(ctx, n, req)
+	})
 	progressTask.Register(n, func(context.Context, node.None) (int64, error) { return local.bytes.Load(), nil })
 	probeTask.Register(n, func(ctx context.Context, req datacheck.ProbeRequest) ([]datacheck.Contents, error) {
 		share := pace.Unlimited

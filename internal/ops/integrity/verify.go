@@ -30,6 +30,8 @@ type Options struct {
 
 	scheduled bool
 	share     pace.Share
+	// comparesOnly reads no table on any node.
+	comparesOnly bool
 }
 
 // participant is a node that takes part in a verification.
@@ -48,6 +50,7 @@ type verification struct {
 	excluded     map[string]string // the reasons, by node
 	totalBytes   uint64            // of each node, roughly
 	pass         string            // see [decidePass]
+	notChecked   []string          // in addition to neverChecked
 }
 
 // Verify checks the data of the primary and of the replicas that follow it, and stores the result. Damage is not an error.
@@ -127,8 +130,8 @@ func (v *verification) include(ctx context.Context, m switchover.Member, primary
 	if p.server.InRecovery == (m.Name == primary) {
 		return "its role has just changed"
 	}
-	p.byBackup = v.scheduled && decideSkip(before, p.server.Checksums, p.started)
-	p.sizesOnly = p.byBackup || v.PrimaryOnly && m.Name != primary
+	p.byBackup = v.scheduled && !v.comparesOnly && decideSkip(before, p.server.Checksums, p.started)
+	p.sizesOnly = p.byBackup || v.comparesOnly || v.PrimaryOnly && m.Name != primary
 	v.participants = append(v.participants, p)
 	return ""
 }
@@ -163,6 +166,10 @@ func (v *verification) run(ctx context.Context, steps ops.Steps) (api.DataReport
 	if err != nil {
 		return api.DataReport{}, fmt.Errorf("verify the data: %w", err)
 	}
+	return v.store(ctx, found)
+}
+
+func (v *verification) store(ctx context.Context, found datacheck.Findings) (api.DataReport, error) {
 	for _, p := range v.participants {
 		p.damage, p.compared = found[p.member.Name], len(v.participants) > 1
 		p.started = v.earliestStart(p.started)
@@ -209,19 +216,22 @@ func (v *verification) collectFindings(ctx context.Context) (datacheck.Findings,
 	}
 	found := datacheck.Findings{}
 	found.Add(remaining...)
-	if len(v.participants) == 1 {
-		short, err := datacheck.FindTruncated(ctx, v.participants[0].copy, horizon)
-		if err != nil {
+	for _, p := range v.participants {
+		for _, findings := range p.result.Findings {
+			found.Add(findings...)
+		}
+	}
+	if err := v.addLostCommits(ctx, found); err != nil {
+		return nil, err
+	}
+	if !v.comparesOnly {
+		if err := v.addTruncations(ctx, horizon, found); err != nil {
 			return nil, err
 		}
-		found.Add(short...)
 	}
 	for _, p := range v.participants {
 		if err := p.copy.RequireUnchanged(ctx, p.server); err != nil {
 			return nil, err
-		}
-		for _, findings := range p.result.Findings {
-			found.Add(findings...)
 		}
 	}
 	return found, nil
@@ -252,17 +262,26 @@ func (v *verification) earliestStart(started time.Time) time.Time {
 func (v *verification) requestFor(p *participant, horizon uint64) scanRequest {
 	req := scanRequest{Nodes: v.names(), Horizon: horizon, Paced: v.scheduled, SizesOnly: p.sizesOnly, Pass: v.pass}
 	req.Share = v.share.For(int64(v.totalBytes))
-	req.Spread = v.pass != "" && req.Share != pace.Unlimited // known damage should be named soon
-	if v.scheduled {                                         // the size is unknown just after a restart
+	req.Spread = v.spreadsCheckpoints()
+	if v.scheduled { // the size is unknown just after a restart
 		req.Share = v.share
 	}
 	return req
+}
+
+// spreadsCheckpoints is false while damage is known, which should be named soon.
+func (v *verification) spreadsCheckpoints() bool {
+	return v.pass != "" && v.share.For(int64(v.totalBytes)) != pace.Unlimited
 }
 
 // scanAll scans the participants concurrently. The first error ends all scans.
 func (v *verification) scanAll(ctx context.Context, horizon uint64) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	task := scanTask
+	if v.comparesOnly {
+		task = compareTask
+	}
 	var scans sync.WaitGroup
 	for _, p := range v.participants {
 		if v.pass != "" {
@@ -270,7 +289,7 @@ func (v *verification) scanAll(ctx context.Context, horizon uint64) error {
 		}
 		req := v.requestFor(p, horizon)
 		scans.Go(func() {
-			result, err := scanTask.RunOn(ctx, v.n, p.member, req)
+			result, err := task.RunOn(ctx, v.n, p.member, req)
 			if err != nil {
 				cancel(fmt.Errorf("%s: %w", p.member.Name, err))
 			}
@@ -323,6 +342,7 @@ func (v *verification) recordEvents(stored states) {
 }
 
 func (v *verification) report(stored states) (r api.DataReport) {
+	r.NotChecked = slices.Concat(v.notChecked, neverChecked)
 	for _, p := range v.participants {
 		r.Nodes = append(r.Nodes, api.NodeData{Node: p.member.Name, Bytes: p.result.Bytes, DataState: stored[p.member.Name]})
 	}

@@ -127,7 +127,11 @@ func keepReplicated(ctx context.Context, findings []Finding, copies ...Copy) (ke
 // that such a loss has ended: the primary passes it on, through a new copy or by reusing the pages' numbers. It ends when the old
 // pages are back, or the relation has another file.
 func RemainingLosses(ctx context.Context, earlier []Finding, copies []Copy) (remaining []Finding, err error) {
-	losses := slices.DeleteFunc(slices.Clone(earlier), func(f Finding) bool { return !f.IsLoss() })
+	remaining, err = remainingCommits(ctx, earlier, copies)
+	if err != nil {
+		return nil, err
+	}
+	losses := slices.DeleteFunc(slices.Clone(earlier), func(f Finding) bool { return !f.lacksPages() })
 	losses, err = keepReplicated(ctx, losses, copies...)
 	if err != nil {
 		return nil, err

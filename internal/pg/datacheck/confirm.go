@@ -9,11 +9,7 @@ import (
 // confirm turns the suspicions that outlast a checkpoint into findings.
 func (s *scanner) confirm(ctx context.Context) error {
 	defer func() { s.invalid, s.losses = nil, nil }()
-	write := writeCheckpoint
-	if s.Spread {
-		write = writeSpreadCheckpoint
-	}
-	err := checkpointAll(ctx, s.Copies, write)
+	err := checkpointToConfirm(ctx, s.Copies, s.Spread)
 	if errors.Is(err, ErrCheckpoint) {
 		return s.confirmMissingFiles(ctx, err)
 	}
@@ -24,6 +20,13 @@ func (s *scanner) confirm(ctx context.Context) error {
 		return err
 	}
 	return s.confirmInvalid(ctx)
+}
+
+func checkpointToConfirm(ctx context.Context, copies []Copy, spread bool) error {
+	if spread {
+		return checkpointAll(ctx, copies, writeSpreadCheckpoint)
+	}
+	return Checkpoint(ctx, copies)
 }
 
 // confirmMissingFiles needs no checkpoint: a server that knew a relation before and after its file was missing has lost that file.
@@ -56,12 +59,16 @@ func (s *scanner) confirmLosses(ctx context.Context) error {
 
 func (s *scanner) confirmInvalid(ctx context.Context) error {
 	// An invalid page needs no name to be damage: even in an orphaned file, it makes every pg_basebackup fail.
-	relations, _ := Identify(ctx, s.invalid, append(s.others(), s.Self)...)
+	relations, unidentified := Identify(ctx, s.invalid, append(s.others(), s.Self)...)
 	for _, suspect := range s.invalid {
 		if !s.found.wants(suspect) {
 			continue
 		}
 		f, _ := parseRelationFile(suspect.File)
+		isOrphan := unidentified == nil && f.database != 0 && !relations[f.path].isReplicated
+		if suspect.Fault == InvalidFilenodeMap && isOrphan { // a crash during CREATE DATABASE can leave it, and nothing reads it
+			continue
+		}
 		damage, _, err := s.readFile(ctx, f)
 		if err != nil {
 			return err

@@ -1,4 +1,4 @@
-// Package datacheck finds damaged and missing pages in the data directories of a running primary and its replicas.
+// Package datacheck finds damaged pages, and missing pages and commits, in the data directories of a running primary and its replicas.
 //
 // PostgreSQL's own tools do not suffice. pg_checksums needs a stopped server. pg_basebackup skips each page whose header has a future
 // LSN or is zeroed, which covers most pages that a disk has overwritten. amcheck reads through the cache, and only some index types.

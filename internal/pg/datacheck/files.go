@@ -35,7 +35,7 @@ var relationFilePattern = regexp.MustCompile(
 
 // isLoginFile reports whether a file is one of the two small ones without which a database accepts no session.
 func isLoginFile(name string) bool {
-	return path.Base(name) == "PG_VERSION" || path.Base(name) == "pg_filenode.map"
+	return path.Base(name) == "PG_VERSION" || isFilenodeMap(name)
 }
 
 func parseRelationFile(name string) (relationFile, bool) {

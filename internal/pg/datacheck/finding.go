@@ -11,12 +11,17 @@ const MaxFindings = 100
 // Fault is a kind of damage.
 type Fault string
 
-// Kinds of damage. PostgreSQL, pg_basebackup and pgBackRest notice only the first two.
+// Kinds of damage. pg_basebackup and pgBackRest notice only the first two.
 const (
 	InvalidPage  Fault = "invalid_page"
 	Unreadable   Fault = "unreadable"
 	MissingPages Fault = "missing_pages"
 	MissingFile  Fault = "missing_file"
+
+	InvalidFilenodeMap Fault = "invalid_filenode_map"
+	LostCommits        Fault = "lost_commits"
+	// ConflictingCommits is a finding of all copies, because nothing shows which of them is wrong.
+	ConflictingCommits Fault = "conflicting_commits"
 )
 
 // Finding is the first damage that was found in one file of one copy.
@@ -26,11 +31,20 @@ type Finding struct {
 	Range
 	// Horizon is set for missing pages: another copy had a page in the range that was last changed before this WAL position.
 	Horizon uint64 `json:"horizon,omitempty"`
+	// Transaction is set for a file in pg_xact: the last one that has committed on only some copies.
+	Transaction uint32 `json:"transaction,omitempty"`
 	Relation
 }
 
 // IsLoss reports whether something is missing. A copy or a backup of the node would succeed, and lack it too.
-func (f Finding) IsLoss() bool { return f.Fault == MissingPages || f.Fault == MissingFile }
+func (f Finding) IsLoss() bool {
+	return f.lacksPages() || f.IsInCommits() || f.Fault == InvalidFilenodeMap
+}
+
+// IsInCommits reports whether the damage is in pg_xact. It may then hide or revive rows of any table.
+func (f Finding) IsInCommits() bool { return f.Fault == LostCommits || f.Fault == ConflictingCommits }
+
+func (f Finding) lacksPages() bool { return f.Fault == MissingPages || f.Fault == MissingFile }
 
 // isPresentIn reports whether a copy has what the finding says is missing.
 func (f Finding) isPresentIn(c Contents) bool {
@@ -61,6 +75,12 @@ func (f Finding) String() string {
 		return fmt.Sprintf("%s: pages of %s are missing or zeroed, starting with page %d", f.Subject(), f.File, f.From)
 	case MissingFile:
 		return fmt.Sprintf("%s: %s is missing or emptied", f.Subject(), f.File)
+	case InvalidFilenodeMap:
+		return f.Subject() + ": its checksum is wrong"
+	case LostCommits:
+		return fmt.Sprintf("%s: commits are missing, such as that of transaction %d", f.Subject(), f.Transaction)
+	case ConflictingCommits:
+		return fmt.Sprintf("%s: the nodes disagree on the commit of transaction %d (pgha help verification)", f.Subject(), f.Transaction)
 	}
 	return fmt.Sprintf("%s: the disk cannot read %s", f.Subject(), f.File)
 }

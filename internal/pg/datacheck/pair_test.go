@@ -20,13 +20,16 @@ type pair struct {
 	copies  []Copy
 }
 
-func startPair(t *testing.T, checksums bool) *pair {
+func startPair(t *testing.T, checksums bool, prepare ...func(*pgserver.Server)) *pair {
 	primary, replica := pgserver.New(t, "--data-checksums"), pgserver.New(t)
 	if !checksums {
 		primary.Run(t, "pg_checksums", "--disable", "--no-sync")
 	}
+	for _, change := range prepare {
+		change(primary)
+	}
 	// Few buffers make the servers write pages all the time.
-	settings := []string{"shared_buffers=2MB", "wal_keep_size=2GB", "max_wal_size=1GB"}
+	settings := []string{"shared_buffers=2MB", "wal_keep_size=2GB", "max_wal_size=1GB", "max_prepared_transactions=2"}
 	primary.Start(t, settings...)
 	must.Succeed(t, primary.Command(t.Context(), "mkdir", primary.Dir+"/extra").Run())
 	primary.SQL(t, "postgres", "CREATE TABLESPACE extra LOCATION '"+primary.Dir+"/extra'", "CREATE DATABASE app")
@@ -74,4 +77,11 @@ func (p *pair) scan(t *testing.T, sizesOnly bool) []Finding {
 		all.Add(slices.Concat(found["primary"], found["replica"])...)
 	}
 	return slices.Concat(all["primary"], all["replica"])
+}
+
+func (p *pair) compareCommits(t *testing.T) []Finding {
+	t.Helper()
+	found, err := CompareCommits(t.Context(), p.copies, false)
+	must.Succeed(t, err)
+	return found
 }

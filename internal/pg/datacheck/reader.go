@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"iter"
 	"os"
@@ -99,6 +100,17 @@ func (r *reader) read(ctx context.Context, pages Range, visit func(number int64,
 		}
 	}
 	return nil
+}
+
+// readSmall returns a file that is no larger than one of pg_xact. After an error, it returns the part before it.
+func (r *reader) readSmall(file string) ([]byte, error) {
+	f, err := fsx.Open(filepath.Join(r.dataDir, file))
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) // the page cache would hide what the disk has
+	return io.ReadAll(io.LimitReader(f, transactionsPerFile/transactionsPerByte))
 }
 
 // chunk is the result of one read. Only the end of the file or of the range makes it short.

@@ -127,20 +127,20 @@ func (s *scanner) drain(ctx context.Context, limit int) error {
 
 func (s *scanner) scanFile(ctx context.Context, f relationFile) error {
 	size, err := s.reader.size(f.path)
-	if size == noFile {
+	if size == noFile && !isFilenodeMap(f.path) {
 		return nil
 	}
 	if err != nil && !isDiskError(err) {
 		return err
 	}
-	defer s.OnProgress(size * pageSize)
+	defer s.OnProgress(max(size, 0) * pageSize)
 	// The other forks, and unlogged relations, differ between intact copies.
 	initFork, _ := s.reader.size(f.relationPath + "_init") // an error is found in that file's turn
-	isCompared := f.isMainFork && initFork == noFile && len(s.Copies) > 1
+	isCompared := f.isMainFork && size != noFile && initFork == noFile && len(s.Copies) > 1
 	if isCompared {
 		s.files = append(s.files, Range{File: f.path, To: size})
 	}
-	if s.SizesOnly {
+	if s.SizesOnly && !isFilenodeMap(f.path) {
 		return s.reader.yield(ctx)
 	}
 	damage, holes, err := s.readFile(ctx, f)
@@ -155,6 +155,10 @@ func (s *scanner) scanFile(ctx context.Context, f relationFile) error {
 
 // readFile returns the first damage in a file, or nil, and the ranges of zeroed pages before it.
 func (s *scanner) readFile(ctx context.Context, f relationFile) (damage *Finding, holes []Range, err error) {
+	if isFilenodeMap(f.path) {
+		damage, err = s.readFilenodeMap(ctx, f.path)
+		return damage, nil, err
+	}
 	size, err := s.reader.size(f.path)
 	rest := Range{File: f.path, To: size}
 	for failures := 0; err == nil; {

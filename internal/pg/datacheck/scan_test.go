@@ -53,6 +53,8 @@ func TestScan(t *testing.T) {
 	t.Run("a replica that is behind", func(t *testing.T) { testReplicaBehind(t, p) })
 	t.Run("each kind of damage", func(t *testing.T) { testEachDamage(t, p) })
 	t.Run("a database without its map", func(t *testing.T) { testMissingLoginFile(t, p) })
+	t.Run("a damaged filenode map", func(t *testing.T) { testInvalidFilenodeMap(t, p) })
+	t.Run("lost commits", func(t *testing.T) { testLostCommits(t, p) })
 	t.Run("a failing checkpoint", func(t *testing.T) { testFailingCheckpoint(t, p) })
 	t.Run("a loss on the primary lasts", func(t *testing.T) { testLastingLoss(t, p) })
 }
@@ -128,6 +130,53 @@ func testMissingLoginFile(t *testing.T, p *pair) {
 	must.Succeed(t, os.Rename(file+".away", file))
 }
 
+// whileDamaged repairs the file after check.
+func whileDamaged(t *testing.T, file string, damage func(string) error, check func()) {
+	t.Helper()
+	intact, err := os.ReadFile(file)
+	must.Succeed(t, err)
+	must.Succeed(t, damage(file))
+	defer func() { must.Succeed(t, overwrite(0, intact)(file)) }()
+	check()
+}
+
+func testInvalidFilenodeMap(t *testing.T, p *pair) {
+	orphan := p.dataDir("primary") + "/base/99"
+	must.Succeed(t, os.Mkdir(orphan, 0o755))
+	must.Succeed(t, os.WriteFile(orphan+"/pg_filenode.map", make([]byte, 512), 0o644))
+	whileDamaged(t, p.dataDir("primary")+"/base/1/pg_filenode.map", overwrite(100, []byte("damaged")), func() {
+		if _, err := p.copies[0].Connect(t.Context(), "template1"); !IsCorruption(err) {
+			t.Errorf("the login returns %v", err)
+		}
+		requireFindings(t, p.scan(t, true), "primary template1   invalid_filenode_map@0")
+	})
+	must.Succeed(t, os.RemoveAll(orphan))
+	whileDamaged(t, p.dataDir("replica")+"/global/pg_filenode.map", overwrite(100, []byte("damaged")), func() {
+		if _, err := p.copies[1].Inspect(t.Context()); !IsCorruption(err) {
+			t.Errorf("without the shared map, the inspection returns %v", err)
+		}
+	})
+}
+
+func testLostCommits(t *testing.T, p *pair) {
+	p.sql(t, "SELECT txid_current()")
+	must.Succeed(t, Checkpoint(t.Context(), p.copies))
+	const loss = "    lost_commits@0"
+	whileDamaged(t, p.dataDir("replica")+"/pg_xact/0000", truncateTo(0), func() { requireFindings(t, p.compareCommits(t), "replica"+loss) })
+	var earlier []Finding
+	remaining := func() []Finding {
+		found, err := RemainingLosses(t.Context(), earlier, p.copies[:1])
+		must.Succeed(t, err)
+		return found
+	}
+	whileDamaged(t, p.dataDir("primary")+"/pg_xact/0000", overwrite(0, zeroPage[:]), func() {
+		earlier = p.compareCommits(t)
+		requireFindings(t, earlier, "primary"+loss)
+		requireFindings(t, remaining(), "primary"+loss)
+	})
+	requireFindings(t, remaining())
+}
+
 func testFailingCheckpoint(t *testing.T, p *pair) {
 	p.sql(t, "CREATE TABLE public.busy AS SELECT 1 id")
 	must.Succeed(t, Checkpoint(t.Context(), p.copies))
@@ -155,10 +204,17 @@ func testLastingLoss(t *testing.T, p *pair) {
 	}
 	const loss = " app table public.lost missing_pages@0"
 	requireFindings(t, remaining(), "primary"+loss)
-	alone, err := FindTruncated(t.Context(), p.copies[0], earlier[0].Horizon)
+	alone, err := FindTruncated(t.Context(), p.copies[0], earlier[0].Horizon, nil)
 	must.Succeed(t, err)
-	requireFindings(t, alone, "primary"+loss)
+	requireFindings(t, alone.Findings, "primary"+loss)
+	shared := func() []Finding {
+		found, err := SharedTruncations(t.Context(), alone.Findings, p.copies)
+		must.Succeed(t, err)
+		return found
+	}
+	requireFindings(t, shared())
 	must.Succeed(t, os.Truncate(p.file(t, "replica", "'lost'"), 0)) // as after a new copy
+	requireFindings(t, shared(), "replica"+loss)
 	requireFindings(t, p.scan(t, true))
 	requireFindings(t, remaining(), "primary"+loss, "replica"+loss)
 	p.sql(t, "TRUNCATE lost")
@@ -216,5 +272,6 @@ func testNoFalseAlarm(t *testing.T, p *pair, scans int) {
 	for range scans {
 		must.Succeed(t, Checkpoint(t.Context(), p.copies))
 		requireFindings(t, p.scan(t, false))
+		requireFindings(t, p.compareCommits(t))
 	}
 }

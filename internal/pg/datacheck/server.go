@@ -18,6 +18,8 @@ import (
 // replayStallTimeout is how long a replica that is behind may replay nothing.
 const replayStallTimeout = 2 * time.Minute
 
+const internalError = "XX000"
+
 // Copy gives access to one server and its files.
 type Copy struct {
 	Name    string
@@ -60,10 +62,13 @@ func (c Copy) Inspect(ctx context.Context) (s Server, err error) {
 	return s, err
 }
 
-// IsCorruption reports whether PostgreSQL has refused a session or a query because of a damaged page or a missing file.
+// IsCorruption reports whether PostgreSQL has refused a session or a query because of a damaged or missing file.
 func IsCorruption(err error) bool {
 	const dataCorrupted, indexCorrupted, undefinedFile = "XX001", "XX002", "58P01"
 	pg, ok := errors.AsType[*pgconn.PgError](err)
+	if ok && pg.File == "relmapper.c" && pg.Code == internalError { // a wrong checksum has no code of its own
+		return true
+	}
 	// A missing library has the same code as a missing relation, but does not come from the storage manager.
 	return ok && (pg.Code == dataCorrupted || pg.Code == indexCorrupted || pg.Code == undefinedFile && pg.File == "md.c")
 }
@@ -127,7 +132,6 @@ func checkpointAll(ctx context.Context, copies []Copy, write func(context.Contex
 var ErrCheckpoint = errors.New("its checkpoint has failed; pgha logs postgres on that node shows why")
 
 func writeCheckpoint(ctx context.Context, conn *pgx.Conn) error {
-	const internalError = "XX000"
 	_, err := conn.Exec(ctx, "CHECKPOINT")
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == internalError {
 		return ErrCheckpoint

@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -52,24 +53,59 @@ ORDER BY 3, 2`
 //
 // If a table cannot be checked, Find returns the first such error together with the findings in the other tables.
 func Find(ctx context.Context, conn *pgx.Conn) ([]Table, error) {
-	rows, _ := conn.Query(ctx, relationsSQL)
-	relations, err := pgx.CollectRows(rows, pgx.RowToStructByPos[relation]) // also returns the error of Query
+	var s Search
+	for !s.IsDone() {
+		if err := s.Step(ctx, conn); err != nil {
+			return nil, err
+		}
+	}
+	return s.Found, s.failure
+}
+
+// Search is [Find] in steps, between which the caller may rest or change the session.
+type Search struct {
+	Except []string // tables to leave out, named as in [Table]
+	Found  []Table
+	// Skipped counts the relations that were left out, locked, dropped or unreadable.
+	Skipped int
+
+	isListed bool
+	pending  []relation
+	failure  error
+}
+
+// IsDone reports whether no step remains.
+func (s *Search) IsDone() bool { return s.isListed && len(s.pending) == 0 }
+
+// Step lists the tables, or checks the next one. Only the listing returns an error.
+func (s *Search) Step(ctx context.Context, conn *pgx.Conn) error {
+	if !s.isListed {
+		rows, _ := conn.Query(ctx, relationsSQL)
+		relations, err := pgx.CollectRows(rows, pgx.RowToStructByPos[relation]) // also returns the error of Query
+		if err != nil {
+			return fmt.Errorf("list tables: %w", err)
+		}
+		s.pending, s.isListed = relations, true
+		return nil
+	}
+	r := s.pending[0]
+	s.pending = s.pending[1:]
+	if slices.Contains(s.Except, r.Table) {
+		s.Skipped++
+		return nil
+	}
+	table, err := r.check(ctx, conn)
+	stall.Advance(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("list tables: %w", err)
+		s.Skipped++
 	}
-	var found []Table
-	var failure error
-	for _, r := range relations {
-		table, err := r.check(ctx, conn)
-		stall.Advance(ctx)
-		if err != nil && !isConcurrentDDL(err) {
-			failure = cmp.Or(failure, fmt.Errorf("check the length of table %s: %w", r.Table, err))
-		}
-		if table.Evidence != "" {
-			found = append(found, table)
-		}
+	if err != nil && !isConcurrentDDL(err) {
+		s.failure = cmp.Or(s.failure, fmt.Errorf("check the length of table %s: %w", r.Table, err))
 	}
-	return found, failure
+	if table.Evidence != "" {
+		s.Found = append(s.Found, table)
+	}
+	return nil
 }
 
 func isConcurrentDDL(err error) bool {
