@@ -564,30 +564,19 @@ def check_wal(server: Any) -> tuple:
     return (200, '') if is_promoted(server) else ask_daemon(server, b'/v1/wal')
 
 
-def crashed_before(server: Any, timeline: int, lsn: int) -> bool:
-    """Whether the WAL of a crashed primary ends before lsn on its own timeline."""
-    control = server.controldata()
-    if control.get('Database cluster state') == 'in archive recovery' or control.get("Latest checkpoint's TimeLineID") != str(timeline):
-        return False
-    high, low = control['Latest checkpoint location'].split('/')
-    checkpoint = int(high, 16) << 32 | int(low, 16)
-
-    def readable_from(start: int) -> bool:
-        first, last = ('%X/%X' % divmod(position, 1 << 32) for position in (max(start, checkpoint), lsn))
-        return subprocess.call([server.pgcommand('pg_waldump'), '-q', '-p', server.wal_dir, '-t', str(timeline), '-s', first, '-e', last],
-                               stdout=subprocess.DEVNULL) == 0
-
-    # Only the last megabytes are read, because Patroni's loop waits. A record may span the first boundary.
-    boundary, segment = lsn >> 20 << 20, int(control.get('Bytes per WAL segment', 1 << 24))
-    starts = [boundary, boundary - (1 << 20)] if lsn % segment else [lsn - segment]  # a switched segment ends with padding
-    return checkpoint < lsn and not any(map(readable_from, starts))
-
-
 def keep_rolled_back_wal() -> None:
-    """Starts a primary whose disk was rolled back as a standby, which writes no WAL. Crash recovery
+    """Starts a primary whose WAL is rolled back or damaged as a standby, which writes no WAL. Crash recovery
     would skip to the next WAL segment, and the node would then seem to have the missing commits."""
+    import pgha_wal
     from patroni import ha
-    recover = ha.Ha._handle_crash_recovery
+    from patroni.postgresql import Postgresql
+    recover, promote = ha.Ha._handle_crash_recovery, Postgresql.promote
+
+    def promote_without_marker(self: Any, *args: Any, **kwargs: Any) -> Any:
+        promoted = promote(self, *args, **kwargs)
+        if self.role in ('master', 'promoted', 'primary'):  # an operator has accepted the loss
+            pgha_wal.hole_marker(self).unlink(missing_ok=True)
+        return promoted
 
     def _handle_crash_recovery(self):
         status, body = ask_daemon(self.state_handler, b'/v1/watermark')
@@ -597,12 +586,11 @@ def keep_rolled_back_wal() -> None:
         marks = [tuple(map(int, body.split()))] if body else []
         if self.cluster.history and self.cluster.history.lines:
             timeline = self.state_handler.pg_control_timeline()
-            marks = [line[:2] for line in self.cluster.history.lines if line[0] == timeline] or marks
-        if any(crashed_before(self.state_handler, *mark) for mark in marks):
-            return logger.warning('pgha: the WAL lacks acknowledged commits; starting as a standby without crash recovery')
+            marks += [line[:2] for line in self.cluster.history.lines if line[0] == timeline]
+        self._rewind.ensure_clean_shutdown = lambda: pgha_wal.recover_if_complete(self._rewind, marks)
         return recover(self)
 
-    ha.Ha._handle_crash_recovery = _handle_crash_recovery
+    ha.Ha._handle_crash_recovery, Postgresql.promote = _handle_crash_recovery, promote_without_marker
 
 
 def require_acknowledged_commits() -> None:
@@ -1018,7 +1006,6 @@ PATCHES = (
     Patch('pgha_rewind.deliver_shutdown_checkpoint', 'may need a rewind after a switchover to another site'),
     Patch('pgha_walsender.install'),
     Patch('pgha_rewind.copy_if_slots_are_full'),
-    Patch('pgha_damage.install'),
     Patch('pgha_strict.install'),
     Patch('pgha_restrict.install'),
     Patch(add_before_stop, before=FIXED_IN),

@@ -86,7 +86,10 @@ func findTransfer(patroniPID int) workers {
 		return workers{}
 	}
 	for _, pid := range procstat.Tree(patroniPID) {
-		if program := filepath.Base(procstat.Title(pid)); program == "pg_basebackup" || program == "pg_rewind" {
+		switch filepath.Base(procstat.Title(pid)) {
+		case "pg_waldump": // reads the WAL before a crash recovery
+			return workers{kind: Recovery, mainPID: pid, replayPID: pid, pids: []int{pid}}
+		case "pg_basebackup", "pg_rewind":
 			return workers{kind: Transfer, mainPID: pid, pids: []int{pid}} // its child streams WAL even while the copy hangs
 		}
 	}

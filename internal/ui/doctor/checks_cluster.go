@@ -408,7 +408,7 @@ func decideTimelines(o *Observation) verdict {
 	}
 	var vs []verdict
 	for _, m := range o.Status.Members {
-		if m.Reachable && m.Postgres == "replica" && m.Timeline != 0 && m.Timeline != leader.Timeline {
+		if m.Reachable && m.Postgres == "replica" && m.Timeline != 0 && m.Timeline != leader.Timeline && !m.Ahead {
 			vs = append(vs, critical(fmt.Sprintf("%s is on timeline %d, the primary %s on %d",
 				m.Name, m.Timeline, leader.Name, leader.Timeline), "if this persists for a minute: pgha reinit "+m.Name))
 		}

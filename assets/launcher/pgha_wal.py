@@ -1,0 +1,102 @@
+"""Finds out before a crash recovery whether it would reach the acknowledged commits. It ends at the first unreadable record."""
+import logging
+import struct
+from importlib import import_module
+from pathlib import Path
+from typing import Any
+
+from pgha_durable import fsync
+
+logger = logging.getLogger(__name__)
+
+PAGE_BYTES = 8192
+LONG_HEADER_BYTES = 40
+# The position of xlp_pageaddr in a page's header.
+ADDRESS_OFFSET = 8
+# Copies and backups leave out files with this prefix.
+HOLE_MARKER = 'pgsql_tmp.wal-hole'
+
+
+def hole_marker(server: Any) -> Path:
+    return Path(str(server.data_dir), HOLE_MARKER)
+
+
+def has_hole(server: Any) -> bool:
+    """Whether recovery has ended amid the WAL. The data may then have later changes, which neither replay nor pg_rewind undoes."""
+    return hole_marker(server).exists()
+
+
+def parse_lsn(text: str) -> int:
+    high, low = text.split('/')
+    return int(high, 16) << 32 | int(low, 16)
+
+
+def promotion_point(server: Any, timeline: int) -> int:
+    """Returns the start of a timeline, or 0 if this node does not know it."""
+    try:
+        text = Path(server.wal_dir, '%08X.history' % timeline).read_text(errors='replace')
+    except OSError:
+        return 0
+    lines = list(import_module('patroni.postgresql.misc').parse_history(text))
+    return int(lines[-1][1]) if lines else 0
+
+
+def is_readable(server: Any, timeline: int, start: int, end: int) -> bool:
+    if end % PAGE_BYTES <= LONG_HEADER_BYTES:  # pg_waldump fails if it is to end before the first record of a page
+        end -= end % PAGE_BYTES
+    if end <= start:
+        return True
+    first, last = ('%X/%X' % divmod(position, 1 << 32) for position in (start, end))
+    command = [server.pgcommand('pg_waldump'), '-q', '-p', server.wal_dir, '-t', str(timeline), '-s', first, '-e', last]
+    return bool(server.cancellable.call(command) == 0)
+
+
+def is_written(server: Any, timeline: int, page: int, segment_bytes: int) -> bool:
+    """Whether a page has its own address, unlike an empty or a recycled one."""
+    name = '%08X%08X%08X' % (timeline, page >> 32, page % (1 << 32) // segment_bytes)
+    address = struct.pack('=Q', page)
+    try:
+        with open(Path(server.wal_dir, name), 'rb') as segment:
+            segment.seek(page % segment_bytes + ADDRESS_OFFSET)
+            return segment.read(len(address)) == address
+    except OSError:
+        return False
+
+
+def continues_after_gap(server: Any, timeline: int, start: int, end: int, segment_bytes: int) -> bool:
+    """Tells a hole in unreadable WAL from the early end on a disk that was rolled back."""
+    page = end - end % PAGE_BYTES
+    if is_written(server, timeline, page + PAGE_BYTES, segment_bytes):
+        return True
+    last_page = (end - 1) // PAGE_BYTES * PAGE_BYTES
+    if end % segment_bytes == 0:  # a switched segment ends with zeros
+        last_page = end - segment_bytes
+    return is_written(server, timeline, last_page, segment_bytes) and not is_readable(server, timeline, start, last_page)
+
+
+def recovery_reaches(server: Any, timeline: int, lsn: int) -> bool:
+    """Reads all WAL that a crashed primary would replay up to a position, and marks a hole. Other nodes' timelines are not judged."""
+    control = server.controldata()
+    own_timeline = int(control.get("Latest checkpoint's TimeLineID", 0))
+    if control.get('Database cluster state') == 'in archive recovery' or not 0 < own_timeline <= timeline:
+        return True
+    start = parse_lsn(control["Latest checkpoint's REDO location"])
+    if timeline > own_timeline:  # no checkpoint has followed the promotion
+        start = promotion_point(server, timeline)
+    end = max(lsn, parse_lsn(control['Latest checkpoint location']))
+    if not 0 < start < lsn or is_readable(server, timeline, start, end):
+        return True
+    segment_bytes = int(control['Bytes per WAL segment'])
+    if continues_after_gap(server, timeline, start, end, segment_bytes) and not server.cancellable.is_cancelled:
+        logger.error('pgha: the WAL is damaged before its end; check the disk')
+        hole_marker(server).touch()
+        fsync(server.data_dir)
+    return False
+
+
+def recover_if_complete(rewind: Any, marks: list[tuple[int, int]]) -> Any:
+    """Runs beside Patroni's loop, because the WAL may have many gigabytes. Patroni tries once, and then starts a standby."""
+    if all(recovery_reaches(rewind._postgresql, *mark) for mark in marks):
+        return type(rewind).ensure_clean_shutdown(rewind)
+    logger.warning('pgha: the WAL lacks acknowledged commits; starting as a standby without crash recovery')
+    return True
