@@ -73,3 +73,21 @@ func (b *Backups) describeWindow() string {
 	}
 	return fmt.Sprintf("%s from %s to %s, from %s", extent, TargetTime(b.From), to, place)
 }
+
+// describeSuspects continues [Backups.describeWindow] with what is known against that period.
+func (b *Backups) describeSuspects() (text string) {
+	if file := b.LastFull.DamagedWAL; file != "" {
+		text = "; the WAL file " + file + " is damaged"
+	}
+	switch {
+	case b.Suspects == 0:
+		return text
+	case b.UnsuspectedFrom.IsZero():
+		text += "; every restore needs a suspect backup"
+	case b.UnsuspectedFrom.After(b.From):
+		text += "; times before " + TargetTime(b.UnsuspectedFrom) + " need a suspect backup"
+	default:
+		text += "; restores avoid the suspect backups"
+	}
+	return text + " (pgha backup list)"
+}

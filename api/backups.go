@@ -54,9 +54,16 @@ type Backup struct {
 	DamagedNode      string   `json:"damaged_node,omitempty"`
 	DamagedFiles     []string `json:"damaged_files,omitempty"`
 	DamagedFileCount int      `json:"damaged_file_count,omitempty"`
+	// Suspect is any other reason to distrust the backup. It outlasts the repair of the node.
+	Suspect string `json:"suspect,omitzero"`
+	// DamagedWAL is the first WAL file since the backup's start that is known to be damaged in its repository.
+	DamagedWAL string `json:"damaged_wal,omitzero"`
 	// Node holds the backup on its local disk; empty for an external repository.
 	Node string `json:"node,omitempty"`
 }
+
+// IsSuspect reports whether restores avoid the backup.
+func (b Backup) IsSuspect() bool { return b.Damaged || b.Suspect != "" }
 
 // Kind returns "full" or "incremental".
 func (b Backup) Kind() string {
@@ -113,6 +120,9 @@ type Backups struct {
 	NewTablespace time.Time `json:"new_tablespace,omitzero"`
 	// Damaged has the newest backup of each repository, if that backup has page checksum errors.
 	Damaged []Backup `json:"damaged,omitempty"`
+	// Suspects counts the backups that restores avoid. UnsuspectedFrom is the earliest time that needs none of them; zero if all do.
+	Suspects        int       `json:"suspects,omitzero"`
+	UnsuspectedFrom time.Time `json:"unsuspected_from,omitzero"`
 	// Since is the start of uninterrupted WAL archiving.
 	Since time.Time `json:"since,omitzero"`
 	// Paused is set if unarchived WAL was deleted because the repository stayed unreachable until the disk was nearly full.
@@ -165,7 +175,7 @@ func (b *Backups) Lines(now time.Time) []string {
 	if !b.Next.IsZero() {
 		schedule = append(schedule, "next "+formatDateTime(b.Next))
 	}
-	out := []string{b.describeWindow(), strings.Join(schedule, ", "), "last restore check " + b.CheckText()}
+	out := []string{b.describeWindow() + b.describeSuspects(), strings.Join(schedule, ", "), "last restore check " + b.CheckText()}
 	if !b.NewTablespace.IsZero() {
 		out = append(out, "later times are not restorable until a backup has the new tablespace: one starts soon, or run pgha backup now")
 	}

@@ -49,6 +49,8 @@ type RestoreCheck struct {
 	LastWhole time.Time `json:"last_whole,omitzero"`
 	// Damaged means that a check has found damaged data, and that none has read intact data since. It suspends retention.
 	Damaged bool `json:"damaged,omitzero"`
+	// Warning is set if the check had to use a suspect backup. It does not find all damage.
+	Warning string `json:"warning,omitzero"`
 }
 
 // Whole returns the time of the last successful check, or zero if there was none.
@@ -70,8 +72,8 @@ func (c RestoreCheck) Words() string {
 	case c.FilesOnly != "":
 		return "the repository's files are intact, but no restore was tested: " + c.FilesOnly
 	}
-	return fmt.Sprintf("intact, %s in %s; every table and index was read in %s",
-		config.FormatBytes(uint64(max(c.Size, 0))), c.Duration.Round(time.Second), c.Read.Round(time.Second))
+	return fmt.Sprintf("intact, %s in %s; every table and index was read in %s%s",
+		config.FormatBytes(uint64(max(c.Size, 0))), c.Duration.Round(time.Second), c.Read.Round(time.Second), Paren(c.Warning))
 }
 
 // RestoreRequest asks for an in-place restore of the cluster.

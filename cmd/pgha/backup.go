@@ -307,6 +307,12 @@ func printBackupList(w io.Writer, list []api.Backup) error {
 		if b.Damaged {
 			needs += "  (the database had damaged pages)"
 		}
+		if b.Suspect != "" {
+			needs += "  (SUSPECT: " + b.Suspect + ")"
+		}
+		if b.DamagedWAL != "" {
+			needs += "  (a replay stops at the damaged WAL file " + b.DamagedWAL + ")"
+		}
 		if nodeColumn != "" {
 			fmt.Fprint(t, b.Node+"\t")
 		}

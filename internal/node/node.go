@@ -17,6 +17,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
 	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgwork"
 	"pgha/systemd"
 )
@@ -147,7 +148,8 @@ type World struct {
 
 	MovingTo string // the replica that a site move or switchover is making the synchronous standby and then the primary, or ""
 
-	Data map[string]api.DataState // by node; nil before it was read from etcd
+	Data     map[string]api.DataState // by node; nil before it was read from etcd
+	Evidence pgbackrest.Evidence      // against backups and WAL, as stored
 
 	Acknowledged []api.Acknowledgement // including expired ones
 

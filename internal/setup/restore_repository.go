@@ -89,6 +89,9 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 	for _, line := range slices.Concat(r.describeBackup(ctx), r.describeStoreTime(r.target.LastArchived()), r.restorer.Losses()) {
 		r.Progress("%s", line)
 	}
+	if r.target.Warning != "" {
+		r.Progress("warning: %s", r.target.Warning)
+	}
 	if !r.Clone && (bundle.Legacy || r.StoreMoved || r.Key.Local) {
 		r.Progress("warning: lost hosts that run an older pgha, or use another copy of the repository, " +
 			"cannot detect this restore and would accept writes: destroy them, or run pgha reset there")

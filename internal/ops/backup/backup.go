@@ -169,6 +169,9 @@ func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Membe
 	} else {
 		r.Report("%s: the backup %s is complete: %s in %s", name, backup.Label, size, elapsed)
 	}
+	if backup.Suspect != "" {
+		r.Report("%s: WARNING: this backup is suspect: %s", name, backup.Suspect)
+	}
 	if err := integrity.RecordBackup(ctx, n, name, backup); err != nil {
 		n.Log.Warn("cannot store which pages the backup has checked", "err", err)
 	}

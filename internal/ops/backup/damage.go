@@ -29,18 +29,16 @@ func (m *Manager) describe(ctx context.Context, engine Engine, backup pgbackrest
 	return out
 }
 
-// decideSuspects returns the backups as retention must see them. While damage is known that a backup cannot notice, every backup since
-// the last sign of intact data counts as damaged. The oldest is exempt: if no backup is known to be good, it has the best chance.
-func decideSuspects(backups []pgbackrest.Backup, check *api.RestoreCheck, nodes ...api.DataState) []pgbackrest.Backup {
-	backups = slices.Clone(backups)
-	suspect := false // stays set, because a later backup may have an earlier date
+// decideSuspects returns the backups as retention must see them: a suspect one counts as damaged. If no full backup is left, the one that
+// a restore would try first is exempt.
+func decideSuspects(backups []pgbackrest.Backup, evidence pgbackrest.Evidence) []pgbackrest.Backup {
+	backups = evidence.Mark(backups)
+	best := slices.IndexFunc(backups, func(b pgbackrest.Backup) bool { return isGoodFull(b) && !b.Unrestorable })
 	for i, b := range backups {
-		failsCheck := check != nil && check.Damaged && b.Stop.After(check.Whole())
-		mayHaveDamage := slices.ContainsFunc(nodes, func(state api.DataState) bool { return state.MayTaint(b.Stop) })
-		suspect = i > 0 && (suspect || failsCheck || mayHaveDamage)
-		if suspect {
-			backups[i].Damaged = true
-		}
+		backups[i].Damaged = b.IsSuspect()
+	}
+	if best >= 0 && countGoodFulls(backups) == 0 {
+		backups[best].Damaged = false
 	}
 	return backups
 }

@@ -29,9 +29,8 @@ type deletionFacts struct {
 	backups []pgbackrest.Backup
 	// walBefore is the size of the archived WAL that precedes a full backup, by label. It is empty if unknown.
 	walBefore map[string]int64
-	// check and nodes tell of damage that a backup cannot notice.
-	check *api.RestoreCheck
-	nodes []api.DataState
+	// evidence tells of damage that a backup cannot notice.
+	evidence pgbackrest.Evidence
 	// abandoned has the labels of the backups that cannot restore the current timeline.
 	abandoned []string
 	// readers are the claims of all nodes. repoScratch and walScratch are this node's scratch claims on the two disks below.
@@ -78,7 +77,7 @@ type deletion struct {
 // decideDeletion decides every deletion of a backup or of WAL. It chooses the least harmful one that helps; the caller then asks again.
 // The newest full backup and the [deletionFacts.protected] ones are never deleted.
 func decideDeletion(f deletionFacts) deletion {
-	f.backups = decideSuspects(f.backups, f.check, f.nodes...)
+	f.backups = decideSuspects(f.backups, f.evidence)
 	if fulls := f.expired(); len(fulls) > 0 {
 		unread, keptFor := f.withoutRead(fulls, false)
 		return deletion{fulls: unread, keptFor: keptFor}

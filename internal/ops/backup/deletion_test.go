@@ -8,10 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"pgha/api"
 	"pgha/internal/base/diskuse"
 	"pgha/internal/model/clocks"
-	"pgha/internal/pg/datacheck"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -68,10 +66,11 @@ func TestDecideDeletionForSpace(t *testing.T) {
 	disk := func(free uint64, lowFor time.Duration) pressure {
 		return pressure{diskuse.Space{Free: free * gb, Total: 100 * gb}, lowFor}
 	}
-	failedCheck := func(whole time.Time) *api.RestoreCheck {
-		return &api.RestoreCheck{Problem: "x", Damaged: true, LastWhole: whole}
+	failedCheck := func(whole time.Time) pgbackrest.Evidence {
+		return pgbackrest.Evidence{pgbackrest.SuspectPeriod(pgbackrest.FailedCheck, "", whole)}
 	}
-	truncated := []api.DataState{{Intact: onDay(9), Damage: []datacheck.Finding{{Fault: datacheck.MissingPages}}}}
+	truncated := pgbackrest.Evidence{pgbackrest.SuspectPeriod(pgbackrest.DamagedSource, "n1", onDay(9))}
+	broken := pgbackrest.Evidence{{Cause: pgbackrest.DamagedBackup, Label: "F8"}}
 	type facts = deletionFacts
 	for _, tc := range []struct {
 		name, backups string
@@ -88,12 +87,15 @@ func TestDecideDeletionForSpace(t *testing.T) {
 		{"all are damaged", "f1 f2", facts{shortfall: 1}, "f1"},
 		{"the last good one", "F1 f2 f3", facts{shortfall: 1}, "f2"},
 		{"the base of the last good one", "f1 I2 f3", facts{shortfall: 1}, ""},
-		{"no restore check has passed", "F1 F8 F15", facts{shortfall: 1, check: failedCheck(time.Time{})}, "F8"},
-		{"one passed before the second", "F1 I3 F8 F15", facts{shortfall: 1, check: failedCheck(onDay(4))}, "F8"},
-		{"one passed after it", "F1 F8 F15", facts{shortfall: 1, check: failedCheck(onDay(8))}, "F1"},
-		{"a check failed without damage", "F1 F8 F15", facts{shortfall: 1, check: &api.RestoreCheck{Problem: "x"}}, "F1"},
-		{"a truncated table", "F1 F8 F15 F16", facts{shortfall: 2 * gb, nodes: truncated}, "F1 F15"},
-		{"a suspect is dated before the damage", "F8 F15 F2", facts{shortfall: 1, nodes: truncated}, "F15"},
+		{"no restore check has passed", "F1 F8 F15", facts{shortfall: 1, evidence: failedCheck(time.Time{})}, "F8"},
+		{"one passed before the second", "F1 I3 F8 F15", facts{shortfall: 1, evidence: failedCheck(onDay(4))}, "F8"},
+		{"one passed after it", "F1 F8 F15", facts{shortfall: 1, evidence: failedCheck(onDay(8))}, "F1"},
+		{"the newest has damaged files", "F1 F8", facts{shortfall: 1, evidence: broken}, ""},
+		{"the oldest suspect has damaged files", "F8 F15 F16", facts{shortfall: 2 * gb, evidence: slices.Concat(broken, truncated)}, ""},
+		{"after the repair", "F8 F15", facts{shortfall: 1, evidence: truncated.Dated(onDay(16))}, ""},
+		{"after the next backup", "F8 F15 F17", facts{shortfall: 1, evidence: truncated.Dated(onDay(16))}, "F8"},
+		{"a truncated table", "F1 F8 F15 F16", facts{shortfall: 2 * gb, evidence: truncated}, "F1 F15"},
+		{"a suspect is dated before the damage", "F8 F15 F2", facts{shortfall: 1, evidence: truncated}, "F15"},
 		{"a spike", "F1 F2", facts{repoDisk: disk(9, time.Minute), lastRepo: true}, ""},
 		{"lasting pressure", "F1 F2", facts{repoDisk: disk(9, time.Hour), lastRepo: true}, "F1"},
 		{"low, with nothing to delete", "F1", facts{repoDisk: disk(9, time.Hour), lastRepo: true}, ""},

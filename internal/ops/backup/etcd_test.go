@@ -17,6 +17,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/ops/integrity"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/must"
 	"pgha/tests/testetcd"
@@ -36,7 +37,7 @@ func refresh(t *testing.T, b *Manager) {
 	t.Helper()
 	store, err := b.n.Store()
 	must.Succeed(t, err)
-	view, err := store.View(t.Context(), KeySettings, KeyStatus)
+	view, err := store.View(t.Context(), KeySettings, KeyStatus, integrity.KeyEvidence)
 	must.Succeed(t, err)
 	w := b.n.World()
 	must.Succeed(t, b.Refresh(t.Context(), view, &w))

@@ -8,6 +8,7 @@ import (
 	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/ops/integrity"
 )
 
 // Feature declares backups and WAL archiving.
@@ -35,11 +36,12 @@ func (m *Manager) Feature(runner *ops.Runner, isPrimary func() bool) ops.Feature
 			m.placementJob(isPrimary),
 			m.bundleJob(isPrimary),
 			m.localBundleJob(),
+			m.evidenceJob(isPrimary),
 			m.bundleProblemJob(isPrimary),
 			m.generationsJob(isPrimary),
 			m.conflictJob(isPrimary),
 		},
-		Keys: []string{KeySettings, KeyStatus},
+		Keys: []string{KeySettings, KeyStatus, integrity.KeyEvidence},
 		Load: m.Refresh,
 		DataReport: func(_ context.Context, r *api.Report) {
 			r.Postgres.Archive = m.ArchiveReport(r.Postgres.Role == api.Primary)

@@ -17,7 +17,7 @@ func (m *Manager) ListRepository(ctx context.Context) ([]api.Backup, error) {
 	out := []api.Backup{}
 	if v, _ := m.settings.get(); v.On && v.usesLocalRepos() {
 		info, err := engine.Info(ctx)
-		for _, backup := range info.Backups {
+		for _, backup := range m.markSuspects(info.Backups) {
 			b := toAPIBackup(backup)
 			b.Node = v.Disks[backup.Repo-1]
 			out = append(out, b)
@@ -28,7 +28,7 @@ func (m *Manager) ListRepository(ctx context.Context) ([]api.Backup, error) {
 	if err != nil {
 		return nil, toRefusal(err)
 	}
-	for _, backup := range info.Backups {
+	for _, backup := range m.markSuspects(info.Backups) {
 		out = append(out, toAPIBackup(backup))
 	}
 	return out, nil

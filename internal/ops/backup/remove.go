@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -11,15 +10,17 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/diskuse"
+	"pgha/internal/ops/integrity"
 	"pgha/internal/pg/pgbackrest"
 )
 
 // withBackups adds a repository's backups and the known damage to f.
 func (m *Manager) withBackups(f deletionFacts, backups []pgbackrest.Backup) deletionFacts {
 	w := m.n.World()
-	f.backups, f.nodes = backups, slices.Collect(maps.Values(w.Data))
-	if w.Backups != nil {
-		f.check = w.Backups.Check
+	f.backups, f.evidence = backups, integrity.BackupEvidence(w)
+	// A deletion is final, so until a check passes, the backups that no check has read yet replace no older one either.
+	if b := w.Backups; b != nil && b.Check != nil && b.Check.Damaged {
+		f.evidence = append(f.evidence, pgbackrest.SuspectPeriod(pgbackrest.FailedCheck, "", b.Check.Whole()))
 	}
 	return f
 }
@@ -68,7 +69,7 @@ func (m *Manager) applyDeletion(
 	if d = decideDeletion(f); len(d.fulls) == 0 && d.giveUp == nil {
 		return d, backups, nil
 	}
-	abandoned := m.findAbandoned(ctx, engine, decideSuspects(backups, f.check, f.nodes...))
+	abandoned := m.findAbandoned(ctx, engine, decideSuspects(backups, f.evidence))
 	defer m.n.Claim(api.Claim{What: "the deletion of backups", Deletes: true}).Release()
 	readers := m.listReaders(ctx)
 	f = m.withBackups(observe(), backups)

@@ -21,7 +21,7 @@ type repoContents struct {
 func (m *Manager) readContents(ctx context.Context, engine Engine, repo int, backups []pgbackrest.Backup) (c repoContents, err error) {
 	c.backups, c.contiguous = backups, backups
 	if archive, ok := engine.(archiveLister); ok {
-		c.gaps, c.contiguous, err = findGaps(ctx, archive, repo, backups, segmentSize(m.n.Config.Postgres.DataDir))
+		c.gaps, c.contiguous, err = findGaps(ctx, usableArchive{archive, m}, repo, backups, segmentSize(m.n.Config.Postgres.DataDir))
 		if err != nil {
 			c.contiguous = sinceLastFull(backups)
 		}
@@ -31,6 +31,7 @@ func (m *Manager) readContents(ctx context.Context, engine Engine, repo int, bac
 
 // buildStatus extends summarize with page checksum errors and a period in which every time is restorable.
 func (m *Manager) buildStatus(ctx context.Context, engine Engine, v storedSettings, c repoContents) api.Backups {
+	c.backups = m.markSuspects(c.backups)
 	out := summarize(v, c.backups, c.gaps, m.scheduleJitter(), m.now())
 	if out.Last != nil && out.Last.Damaged {
 		out.Damaged = []api.Backup{m.describe(ctx, engine, c.backups[len(c.backups)-1])}
@@ -43,6 +44,7 @@ func (m *Manager) buildStatus(ctx context.Context, engine Engine, v storedSettin
 	dated := slices.DeleteFunc(slices.Clone(c.contiguous), func(b pgbackrest.Backup) bool { return isFuture(b.Stop, m.now()) })
 	from, pending := m.tablespaceLimits(ctx, engine, dated)
 	out.From, out.NewTablespace = slices.MaxFunc([]time.Time{out.From, from}, time.Time.Compare), pending.UTC()
+	summarizeSuspects(&out, c.backups)
 	out.Limit = out.NewTablespace
 	for _, g := range c.gaps {
 		out.Limit = earliest(out.Limit, cmp.Or(g.After, out.From))

@@ -11,6 +11,7 @@ import (
 	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/ops/integrity"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -42,6 +43,9 @@ type repoState struct {
 	bundleCheckFailed   bool
 
 	tablespaces int // the number seen so far
+
+	evidence    pgbackrest.Evidence // at the last scan
+	replacement replacement
 
 	steppedAt      time.Time           // of the last clock step; monotonic
 	lastBeforeStep string              // label of the newest backup at the next scan
@@ -151,6 +155,9 @@ func (m *Manager) scanIfDue(ctx context.Context, rs *repoState, v storedSettings
 	if count := len(m.tablespaces.scan(m.n.Config.Postgres.DataDir)); count != rs.tablespaces {
 		rs.tablespaces, rs.lastScan, rs.lastAttempt = count, time.Time{}, time.Time{}
 	}
+	if evidence := integrity.BackupEvidence(m.n.World()); !slices.Equal(evidence, rs.evidence) {
+		rs.evidence, rs.lastScan, rs.lastAttempt = evidence, time.Time{}, time.Time{}
+	}
 	if time.Since(rs.lastScan) >= wait || v != rs.settings {
 		rs.settings, rs.lastScan = v, time.Now()
 		m.scanRepo(ctx, rs, v)
@@ -185,6 +192,8 @@ func (m *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repo
 	h.needsFull = h.needsFull || w.MajorChangedAt.After(h.lastFull)
 	// the other site may have left a WAL gap, or a backup with commits that this site lacks
 	h.needsFull = h.needsFull || rs.past(m.siteMovedAt(), now).After(h.lastFull)
+	replaces := rs.replacement.isDue(rs.status.Last, decideSourceIntact(w, rs.node), now)
+	h.needsFull = h.needsFull || replaces
 	if !h.lastAttempt.After(h.lastBackup) {
 		rs.consecutiveFailures = 0 // a backup has succeeded since
 	}
@@ -207,6 +216,7 @@ func (m *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repo
 	rs.lastFailure = m.runScheduledBackup(ctx, runner, h, api.BackupRequest{Full: kind == kindFull, Node: rs.node})
 	if rs.lastFailure == "" {
 		rs.consecutiveFailures, rs.lastScan = 0, time.Time{} // rescan before the next decision
+		rs.replacement.taken = rs.replacement.taken || replaces
 	} else {
 		rs.lastAttempt = time.Now()
 		rs.consecutiveFailures++
@@ -309,7 +319,9 @@ func (m *Manager) scanRepo(ctx context.Context, rs *repoState, v storedSettings)
 	rs.bundleCheckFailed = err != nil
 	m.n.ProblemContext(ctx, api.CodeBackupState, err)
 	found := summarize(v, info.Backups, c.gaps, 0, time.Now()).Gaps
-	if !slices.Equal(found, rs.unconfirmedGaps) {
+	newest := m.markSuspects(sinceLastFull(info.Backups))
+	isDamaged := len(newest) > 0 && newest[0].DamagedWAL != ""
+	if !isDamaged && !slices.Equal(found, rs.unconfirmedGaps) {
 		c.gaps = nil // a new primary may still archive the former primary's WAL
 	}
 	rs.unconfirmedGaps = found

@@ -81,8 +81,12 @@ func mergeStatus(all []api.Backups) api.Backups {
 		return cmp.Or(rank(a)-rank(b), a.From.Compare(b.From))
 	})
 	out := best
-	out.Damaged = nil
+	out.Damaged, out.Suspects = nil, 0
 	for _, s := range all {
+		out.Suspects += s.Suspects
+		if !s.UnsuspectedFrom.IsZero() {
+			out.UnsuspectedFrom = earliest(out.UnsuspectedFrom, s.UnsuspectedFrom)
+		}
 		out.Damaged = append(out.Damaged, s.Damaged...)
 		if s.Last != nil && (out.Last == nil || s.Last.Ended.After(out.Last.Ended)) {
 			out.Last = s.Last

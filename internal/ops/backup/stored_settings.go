@@ -18,6 +18,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/ops/integrity"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
 )
@@ -139,7 +140,11 @@ func loadStatus(ctx context.Context, store *cluster.Reader, w *node.World) error
 	if _, _, err := store.Value(ctx, KeyStatus, &status); err != nil {
 		return err
 	}
-	w.Backups = status
+	var evidence pgbackrest.Evidence
+	if _, _, err := store.Value(ctx, integrity.KeyEvidence, &evidence); err != nil {
+		return err
+	}
+	w.Backups, w.Evidence = status, evidence
 	return nil
 }
 

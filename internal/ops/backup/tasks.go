@@ -171,7 +171,7 @@ func readRepoInfo(ctx context.Context, engine Engine, repo int) (pgbackrest.Info
 func toAPIBackup(b pgbackrest.Backup) api.Backup {
 	return api.Backup{
 		Label: b.Label, Full: b.Full, Started: b.Start, Ended: b.Stop, Timeline: b.From.Timeline,
-		Size: b.Size, Stored: b.StoredSize, Needs: b.DependsOn, Damaged: b.Damaged,
+		Size: b.Size, Stored: b.StoredSize, Needs: b.DependsOn, Damaged: b.Damaged, Suspect: b.Suspect, DamagedWAL: b.DamagedWAL,
 	}
 }
 
@@ -193,6 +193,7 @@ func (m *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 	if err := decideDating(m.readClocks(ctx), m.n.Config.Name, m.n.World().View.Leader); err != nil {
 		return api.Backup{}, err
 	}
+	req.Full = req.Full || m.hasSuspectBase(ctx, engine, repo)
 	if err := m.backUpIfSpace(ctx, engine, repo, req); err != nil {
 		return api.Backup{}, err
 	}
@@ -212,7 +213,8 @@ func (m *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 		return api.Backup{}, cluster.Errorf(cluster.CodeUnavailable,
 			"the backup completed but is missing from the repository: another process deleted it")
 	}
-	last := after.Backups[len(after.Backups)-1]
+	last := m.markSuspects(after.Backups)[len(after.Backups)-1]
+	m.recordDamagedSource(ctx, last)
 	m.n.ProblemContext(ctx, api.CodeBackupState, m.storeBundle(ctx, engine, repo))
 	if expiryErr != nil {
 		return api.Backup{}, cluster.Errorf(cluster.CodeConflict, "the backup %s is complete, but retention failed: %v",

@@ -84,7 +84,11 @@ func tryUpdate(ctx context.Context, n *node.Node, change func(states)) (states, 
 	}
 	w := n.World()
 	current := currentStates(w, records)
+	before := OpenPeriods(current)
 	change(current)
+	if err := recordPeriods(ctx, n, before, OpenPeriods(current)); err != nil {
+		return nil, err
+	}
 	records = map[string]record{}
 	for _, m := range w.Members {
 		if state, ok := current[m.Name]; ok {

@@ -24,14 +24,21 @@ func (p recoveryPlan) lastReached() lastWAL {
 	return c.source.lastReached(c.Backup, c.timeline, p.segmentSize)
 }
 
-// candidateBeforeGap returns the newest backup that has its own WAL, for a replay that ends at the first missing file.
-func (a *archive) candidateBeforeGap(backups []pgbackrest.Backup, timeline uint32, size uint64) (candidate, bool) {
+// candidatesBeforeGap returns the newest backup that has its own WAL, for a replay that ends at the first missing file. If it is suspect,
+// the older ones that get as far follow.
+func (a *archive) candidatesBeforeGap(backups []pgbackrest.Backup, timeline uint32, size uint64) (out []candidate) {
+	var reached pgbackrest.Segment
 	for _, b := range slices.Backward(backups) {
 		last := a.lastReached(b, timeline, size).file
-		if !segmentBefore(last, b.To) {
-			end := segmentNumber(last, size) * size
-			return candidate{b, history{timeline: last.Timeline}, end - min(end, size), a.Segments, a}, true
+		if segmentBefore(last, b.To) || len(out) > 0 && last != reached {
+			continue
+		}
+		reached = last
+		end := segmentNumber(last, size) * size
+		out = append(out, candidate{b, history{timeline: last.Timeline}, end - min(end, size), a.Segments, a})
+		if !b.IsSuspect() {
+			break
 		}
 	}
-	return candidate{}, false
+	return out
 }

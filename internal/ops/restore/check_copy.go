@@ -11,6 +11,7 @@ import (
 	"pgha/internal/base/pace"
 	"pgha/internal/node"
 	"pgha/internal/ops/restore/check"
+	"pgha/internal/pg/pgbackrest"
 )
 
 func (m *Manager) check(ctx context.Context, req CheckRequest) (api.RestoreCheck, error) {
@@ -51,6 +52,7 @@ func (m *Manager) checkCopy(ctx context.Context, claim *node.Claim, share pace.S
 	if spaceErr := m.admitScratch(c.Size, diskuse.Roomy); spaceErr != nil {
 		c.FilesOnly = spaceErr.Error()
 		err := e.Verify(ctx, plan.first().Repo)
+		plan.record(ctx, pgbackrest.EvidenceIn(err)...)
 		c.Read = time.Since(start)
 		return check.Conclude(ctx, c, asRefusal(err))
 	}
@@ -65,8 +67,12 @@ func (m *Manager) checkCopy(ctx context.Context, claim *node.Claim, share pace.S
 	rested := pace.Rested(ctx)
 	c, err = s.checkIntegrity(ctx, c, primaryTime)
 	c.Duration -= rested // it predicts a real restore, which never rests
+	c.Warning = s.from.suspectWarning()
+	if c.Damaged {
+		m.recordFailedCheck(ctx, s.from)
+	}
 	if s.skipped != "" {
-		c.Problem = joinWarnings(c.Problem, s.skipped+": make a new one with pgha backup now --full")
+		c.Problem = joinWarnings(c.Problem, s.skipped+": see pgha backup list, and make a new one with pgha backup now --full")
 	}
 	m.n.Problem(api.CodeScratchServers, s.destroy(context.WithoutCancel(ctx)))
 	return c, err

@@ -12,6 +12,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/model/cluster"
+	"pgha/internal/ops/integrity"
 	"pgha/internal/ops/restore/external"
 	"pgha/internal/pg/patroni"
 )
@@ -49,6 +50,7 @@ func (h *FreshHost) UseSavedState(ctx context.Context, keys *cluster.Reader, clu
 	var restores restoreState
 	_, _, _ = keys.Value(ctx, KeyState, &restores) // without them, the archive alone decides the timeline
 	h.forks = restores.Forks
+	_, _, _ = keys.Value(ctx, integrity.KeyEvidence, &h.evidence) // the archive of an earlier major version lacks later evidence
 	var config map[string]any
 	if text, err := keys.Bytes(ctx, patroni.Prefix(clusterName)+patroni.KeyConfig); err == nil {
 		_ = json.Unmarshal(text, &config) // without names, the plan warns of slots in general

@@ -62,6 +62,7 @@ func (m *Manager) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req
 	}
 	defer claim.Release()
 	s := &dropSearch{run: run, major: n.Config.PGMajor(), scanner: drops.NewScanner(n.Config.PGMajor(), out.Since, req.Name)}
+	s.recorder = m.recordEvidence
 	if err := s.readPrimary(ctx, n, primary); err != nil {
 		return out, err
 	}
@@ -87,6 +88,7 @@ func (m *Manager) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req
 }
 
 type dropSearch struct {
+	recorder
 	run                *ops.Run
 	scanner            *drops.Scanner
 	major              int
@@ -196,6 +198,7 @@ func (s *dropSearch) scan(ctx context.Context, p Workspace, files archivedFiles)
 			s.run.Report("WAL is missing before %s: the list may be incomplete", f)
 		}
 		if err := f.engine.Get(ctx, f.repo, f.String(), path); err != nil {
+			s.record(ctx, pgbackrest.EvidenceIn(err)...)
 			if unreadable++; unreadable > maxUnreadableWAL || ctx.Err() != nil {
 				return err
 			}

@@ -69,6 +69,7 @@ func (f *fixture) plan(t *testing.T, to target) recoveryPlan {
 	t.Helper()
 	plan, err := selector{segmentSize: pgbackrest.DefaultSegmentSize}.plan(t.Context(), f.engine, to)
 	must.Succeed(t, err)
+	plan.recorder = f.freshHost().newRecorder(t.Errorf)
 	return plan
 }
 

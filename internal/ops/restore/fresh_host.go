@@ -34,7 +34,8 @@ type FreshHost struct {
 	// Clone marks a copy of a running cluster. Its subscriptions are disabled, because they would consume the original's changes.
 	Clone bool
 
-	forks []timelineFork
+	forks    []timelineFork
+	evidence pgbackrest.Evidence
 }
 
 // WithoutJobLibraries removes from a shared_preload_libraries value the libraries with external side effects, such as job
@@ -46,8 +47,9 @@ type Source struct {
 	To        string // the formatted time, or "latest"
 	Backup    string // label of the base backup
 	BackupEnd time.Time
-	Size      int64 // of the database, in bytes
-	Major     int   // PostgreSQL version
+	Size      int64  // of the database, in bytes
+	Major     int    // PostgreSQL version
+	Warning   string // set if the backup is suspect
 
 	plan recoveryPlan
 	// archive receives the WAL of a cluster that still runs, and last is its newest file.
@@ -87,14 +89,14 @@ func (h FreshHost) FindSource(ctx context.Context, to string) (src Source, err e
 	if len(info.Backups) == 0 && !slices.ContainsFunc(info.Repos, func(r pgbackrest.RepoInfo) bool { return r.Problem != nil }) {
 		return src, cluster.Errorf(cluster.CodeConflict, "there is no backup in the repository, and nothing to restore")
 	}
-	plan, err := selector{segmentSize: h.SegmentSize, forks: h.forks}.plan(ctx, h.Engine, t)
+	plan, err := selector{segmentSize: h.SegmentSize, forks: h.forks, evidence: h.evidence}.plan(ctx, h.Engine, t)
 	if err != nil {
 		return src, asRefusal(err)
 	}
 	backup := plan.first()
 	src = Source{
 		To: t.String(), Backup: backup.Label, BackupEnd: backup.Stop, Size: backup.Size, Major: majorOf(backup.Backup),
-		plan: plan, archive: backup.Archive, last: plan.last,
+		plan: plan, archive: backup.Archive, last: plan.last, Warning: backup.suspectWarning(),
 	}
 	if n := len(info.Backups); n > 0 && info.Backups[n-1].Archive != src.archive { // a later major version
 		src.archive = info.Backups[n-1].Archive
@@ -198,6 +200,7 @@ func (e ResumableError) Unwrap() error { return e.error }
 // files that differ.
 func (h FreshHost) Restore(ctx context.Context, src Source, report func(format string, args ...any)) (newest time.Time, err error) {
 	r := h.newRecovery(report)
+	src.plan.recorder = h.newRecorder(report)
 	out, err := r.restoreDurable(ctx, src.plan)
 	switch cleanupCtx := context.WithoutCancel(ctx); {
 	case err == nil:

@@ -76,7 +76,8 @@ type PreflightResult struct {
 	Empty     bool `json:"empty,omitempty"`
 	Overwrite bool `json:"overwrite,omitempty"`
 	// Until is when the last WAL file that the backup reaches was archived.
-	Until time.Time `json:"until,omitzero"`
+	Until   time.Time `json:"until,omitzero"`
+	Warning string    `json:"warning,omitzero"` // set if the backup is suspect
 }
 
 // TimelineStatus reports whether the primary's timeline is in the repository.
@@ -134,7 +135,7 @@ func (m *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 	if err != nil {
 		return out, asRefusal(err)
 	}
-	out.BackupEnd, out.Size = plan.first().Stop, plan.first().Size
+	out.BackupEnd, out.Size, out.Warning = plan.first().Stop, plan.first().Size, plan.first().suspectWarning()
 	out.CopiesFirst, out.Until = !req.Discard, plan.lastReached().at
 	out.Free, err = m.freeSpace()
 	return out, err
@@ -408,7 +409,7 @@ func (p preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 	if !p.backupsOn {
 		plan.Steps[3] = "The replicas follow. Backups are off, so no backup is taken."
 	}
-	plan.Warning = "this affects all clients and all databases. To recover single tables, use --beside"
+	plan.Warning = joinWarnings(p.nodeResult.Warning, "this affects all clients and all databases. To recover single tables, use --beside")
 	if p.leader == "" {
 		plan.Warning += ". There is no primary now: the last commits may not be archived"
 	}

@@ -58,12 +58,19 @@ func (d damagedBackupError) Unwrap() error { return d.error }
 // isWorthTrying reports whether the next candidate can succeed after a candidate failed with err.
 func isWorthTrying(next, failed candidate, to target, err error) bool {
 	var later laterBackupError
+	var unreached targetNotReachedError
+	var early earlyEndError
 	switch {
-	case errors.As(err, new(targetNotReachedError)):
+	case errors.As(err, &unreached):
+		if next.IsSuspect() && compareBackups(next.Backup, failed.Backup) > 0 && next.Stop.After(unreached.lastCommit) {
+			return true // the WAL between the two may be damaged
+		}
 		// A restore point may be older than the backup.
 		return next.timeline != failed.timeline || to.point != "" && compareBackups(next.Backup, failed.Backup) < 0
 	case next.timeline != failed.timeline:
 		return false // the target may well be on the first timeline, and then this one has another state
+	case errors.As(err, &early):
+		return next.StopLSN > early.position
 	case errors.As(err, &later):
 		return next.StopLSN <= later.target
 	case errors.As(err, new(walFetchError)), errors.As(err, new(lateTablespaceError)):
@@ -83,6 +90,7 @@ func (r *recovery) tryCandidates(ctx context.Context, plan recoveryPlan, try fun
 	for remaining := slices.Clone(plan.candidates); ; {
 		c := remaining[0]
 		err := try(c, len(remaining) == 1)
+		plan.record(ctx, c.findEvidence(err, r.readLogTail(), plan.segmentSize)...)
 		if err == nil || ctx.Err() != nil {
 			return skipped, err
 		}
@@ -147,16 +155,23 @@ func joinWarnings(all ...string) string {
 // recoverTo restores the plan's target and returns the running server. After an error no server runs.
 func (r *recovery) recoverTo(ctx context.Context, plan recoveryPlan) (out recovered, err error) {
 	var previous string
+	var unusable pgbackrest.Evidence // counts only if another backup shows that neither this host nor the WAL is at fault
 	skipped, err := r.tryCandidates(ctx, plan, func(c candidate, last bool) error {
 		s, err := r.attempt(ctx, plan, c)
+		if errors.As(err, new(damagedBackupError)) && !errors.As(err, new(*pgbackrest.Error)) {
+			unusable = append(unusable, pgbackrest.SuspectFiles(c.Backup))
+		}
 		if err != nil {
 			return err
 		}
 		result, unreadable, err := s.verify(ctx, plan, c)
 		// A problem that two backups share lies in the database or on this host.
 		switch final := last || unreadable == previous; {
-		case err != nil, unreadable == "":
+		case err != nil:
+		case unreadable == "":
+			plan.record(ctx, unusable...)
 		case !final:
+			unusable = append(unusable, pgbackrest.SuspectFiles(c.Backup))
 			previous, err = unreadable, damagedBackupError{errors.New(unreadable)}
 		case r.strict:
 			err = errUnreadable(unreadable)

@@ -78,6 +78,9 @@ func TestRestoreFromOlderBackup(t *testing.T) {
 	if warning := s.checkRestore(t, target{}, "SELECT id FROM public.orders", "1 2 3"); !strings.Contains(warning, "I cannot be restored") {
 		t.Errorf("the warning about the skipped backup is %q", warning)
 	}
+	if first := s.plan(t, target{}).first(); !first.Full || first.IsSuspect() {
+		t.Errorf("the next restore begins with %+v", first.Backup)
+	}
 }
 
 // The limit is in neither the backup nor the cluster's settings, and the prepared transaction locks a table.

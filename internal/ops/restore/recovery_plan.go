@@ -9,6 +9,7 @@ import (
 	"pgha/internal/base/age"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
+	"pgha/internal/ops/integrity"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -19,6 +20,7 @@ func (m *Manager) newSelector(ctx context.Context) selector {
 	s := selector{major: m.n.Config.PGMajor(), config: m.n.Paths.BackupConf(), clock: m.n.Clock()}
 	s.majorChanged = age.Credible(m.n.World().MajorChangedAt, m.now())
 	s.segmentSize = m.segmentSize(ctx)
+	s.evidence, s.recorder = integrity.BackupEvidence(m.n.World()), m.recordEvidence
 	return s
 }
 

@@ -43,6 +43,7 @@ type Engine interface {
 	Get(ctx context.Context, repo int, name, to string) error
 	GetFor(ctx context.Context, dataDir string, repo int, name, to string) error
 	Push(ctx context.Context, file string) error
+	StoreEvidence(ctx context.Context, e pgbackrest.Evidence) error
 }
 
 // Workspace holds the directories and environment of a single scratch server.

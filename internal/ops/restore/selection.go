@@ -33,6 +33,9 @@ type selector struct {
 	// closed means that the repositories no longer receive WAL.
 	closed bool
 	config string // pgBackRest's configuration file, for advice
+	// evidence adds to that in the repositories.
+	evidence pgbackrest.Evidence
+	recorder recorder
 }
 
 // candidate is a backup with the timeline on which it reaches the target.
@@ -62,6 +65,7 @@ type recoveryPlan struct {
 	last            lastWAL
 	// abandonedHint explains how to restore an abandoned timeline instead of the latest state.
 	abandonedHint string
+	recorder
 }
 
 func (p recoveryPlan) first() candidate { return p.candidates[0] }
@@ -85,7 +89,7 @@ type archive struct {
 
 // plan lists the repositories and chooses the candidates for a target, or refuses it with the reason.
 func (s selector) plan(ctx context.Context, e Engine, t target) (recoveryPlan, error) {
-	p := recoveryPlan{engine: e, to: t, pointTime: s.pointTime, clock: s.clock, misdatedBy: s.misdatedBy}
+	p := recoveryPlan{engine: e, to: t, pointTime: s.pointTime, clock: s.clock, misdatedBy: s.misdatedBy, recorder: s.recorder}
 	info, err := e.Info(ctx)
 	if err != nil {
 		return p, err
@@ -129,6 +133,7 @@ func (s selector) list(ctx context.Context, e Engine, info pgbackrest.Info, at t
 			unreadable = cmp.Or(unreadable, err)
 			continue
 		}
+		backups = slices.Concat(s.evidence, stored.Evidence).Mark(backups)
 		a := byName[name]
 		if a == nil {
 			a = &archive{byRepo: map[int]pgbackrest.Archive{}}
@@ -188,8 +193,8 @@ func (s selector) addCandidates(p *recoveryPlan, a *archive, at time.Time) error
 		}
 		backups, err := decideBaseBackups(p.to, k.until(at))
 		if err != nil && p.to.archiveEnd && !a.closed {
-			if c, found := a.candidateBeforeGap(k.backups, h.timeline, s.segmentSize); found {
-				p.candidates = append(p.candidates, c)
+			if found := a.candidatesBeforeGap(k.backups, h.timeline, s.segmentSize); len(found) > 0 {
+				p.candidates = append(p.candidates, found...)
 				continue
 			}
 		}
@@ -242,9 +247,16 @@ func (a *archive) coverageOf(timeline uint32, size uint64, advice string) (cover
 	return k, nil
 }
 
-// sortCandidates keeps the order of timelines. Within one, backups with page checksum errors come last. Before them comes
-// the newest backup of the nearest repository, and then the others from new to old.
+// sortCandidates keeps the order of timelines. Within one, the newest backup of the nearest repository comes first, and then the
+// other unsuspected ones from new to old. Of those that may have damage, the oldest has the best chance. Known damage comes last.
 func sortCandidates(all []candidate, nearest int) {
+	const (
+		nearby = iota
+		unsuspected
+		suspect
+		damaged
+		unrestorable
+	)
 	var timelines []uint32
 	for _, c := range all {
 		timelines = append(timelines, c.timeline)
@@ -255,16 +267,23 @@ func sortCandidates(all []candidate, nearest int) {
 	}
 	rank := func(c candidate) int {
 		switch {
+		case c.Unrestorable:
+			return unrestorable
 		case c.Damaged:
-			return 2
+			return damaged
+		case c.Suspect != "":
+			return suspect
 		case c.Repo == nearest && c.Label == preferred:
-			return 0
+			return nearby
 		}
-		return 1
+		return unsuspected
 	}
 	slices.SortStableFunc(all, func(a, b candidate) int {
-		return cmp.Or(slices.Index(timelines, a.timeline)-slices.Index(timelines, b.timeline), rank(a)-rank(b),
-			compareBackups(b.Backup, a.Backup))
+		byAge := compareBackups(b.Backup, a.Backup)
+		if rank(a) == suspect {
+			byAge = -byAge
+		}
+		return cmp.Or(slices.Index(timelines, a.timeline)-slices.Index(timelines, b.timeline), rank(a)-rank(b), byAge)
 	})
 }
 

@@ -37,6 +37,11 @@ func TestSelection(t *testing.T) {
 			s.Segments[file], s.HistoryTimes[file.Timeline] = at("23:00"), at("23:00")
 		}
 	}
+	damagedSince := func(clock string) func(*state) {
+		return func(s *state) {
+			s.Evidence = pgbackrest.Evidence{pgbackrest.SuspectPeriod(pgbackrest.DamagedSource, "n2", at(clock))}
+		}
+	}
 	noHistory := func(s *state) { delete(s.Forks, 3); s.backups = s.backups[:2] }
 	for _, tc := range []struct {
 		name, to string
@@ -62,6 +67,12 @@ func TestSelection(t *testing.T) {
 		{name: "a copy, with etcd's times", to: "20:30",
 			change: func(s *state) { copied(s); restoredAt("17:59", 2)(s) }, want: "morning/3"},
 		{name: "checksum errors", change: func(s *state) { s.backups[2].Damaged = true }, want: "morning/3 again/3", other: true},
+		{name: "a damaged source", to: "17:30", change: damagedSince("11:00"), want: "morning/2! evening/2!"},
+		{name: "all are suspect", change: damagedSince("09:00"), want: "morning/3 again/3", other: true},
+		{name: "the older suspect has damaged files", want: "again/3 morning/3", other: true, change: func(s *state) {
+			damagedSince("09:00")(s)
+			s.evidence = pgbackrest.Evidence{pgbackrest.SuspectFiles(s.backups[0])}
+		}},
 		{name: "a gap after the older backup", change: func(s *state) { delete(s.Segments, file(1, 2)) }, want: "again/3", other: true},
 		{name: "no backup on the path", change: func(s *state) { s.backups = s.backups[1:2] },
 			refusal: `--to "2026-12-21 17:59:00.999999+00"`},

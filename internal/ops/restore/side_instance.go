@@ -317,6 +317,7 @@ func (m *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req
 	}
 	if c.existing != nil {
 		run.Report("%s has a restored copy as of %s, running since %s", c.name, c.existing.To, formatTime(c.existing.Since))
+		reportWarning(run.Report, c.existing.Warning)
 		return *c.existing, nil
 	}
 	member, err := n.Member(c.name)

@@ -75,17 +75,15 @@ func decideReached(plan recoveryPlan, c candidate, end recoveryEnd) (warning str
 	case to.position.isSet(): // PostgreSQL fails unless it gets there
 	case to.at.IsZero():
 		if end.position < c.walEnd {
-			return "", cluster.Errorf(cluster.CodeConflict,
+			refusal := cluster.Errorf(cluster.CodeConflict,
 				"the replay ended before the end of the WAL%s: later WAL is damaged or missing. Choose an earlier time", formatLastCommit(end.lastCommit))
+			return "", earlyEndError{refusal, end.position}
 		}
 	case !end.lastCommit.IsZero() && to.at.Sub(end.lastCommit) > check.MaxHeartbeatAge:
 		warning = fmt.Sprintf("the repository has no commit between %s and %s: the cluster was down, its clock was stepped, or those commits were lost",
 			formatTime(end.lastCommit), to)
 	}
-	if c.Damaged {
-		warning = joinWarnings(warning, fmt.Sprintf("the backup %s has pages with checksum errors", c.Label))
-	}
-	return warning, nil
+	return joinWarnings(warning, c.suspectWarning()), nil
 }
 
 // newTimeline returns the timeline that the recovery has begun, and the WAL position where it begins.

@@ -59,6 +59,9 @@ type Archive struct {
 	Forks        map[uint32]Fork       // by timeline, for each history file
 	HistoryTimes map[uint32]time.Time  // when each history file was archived
 	Alive        time.Time             // of the last [Runner.MarkAlive], or zero
+	// Evidence is that of [Runner.StoreEvidence]. A mere listing has only EvidenceFiles, with their times.
+	Evidence      Evidence
+	EvidenceFiles map[string]time.Time
 }
 
 var (
@@ -90,6 +93,12 @@ func ParseArchive(list io.Reader) (Archive, error) {
 		}
 		if name == aliveName {
 			a.Alive = time.Unix(file.Time, 0).UTC()
+		}
+		if text, _ := name.(string); evidenceFileRE.MatchString(text) {
+			if a.EvidenceFiles == nil {
+				a.EvidenceFiles = map[string]time.Time{}
+			}
+			a.EvidenceFiles[text] = time.Unix(file.Time, 0)
 		}
 		if err == nil {
 			err = a.add(name.(string), time.Unix(file.Time, 0).UTC())

@@ -31,6 +31,10 @@ var attachmentName = regexp.MustCompile(`^pgha\.[a-z0-9.]{1,59}$`)
 // The only other documented way to store data is the command annotate. It needs the backup lock, which a running backup
 // holds for hours, and it rewrites backup.info, which a backup on another host may be writing.
 func (r Runner) Attach(ctx context.Context, name string, data []byte) error {
+	return r.attach(ctx, name, data)
+}
+
+func (r Runner) attach(ctx context.Context, name string, data []byte, options ...string) error {
 	if !attachmentName.MatchString(name) {
 		return fmt.Errorf("the attachment name %q does not match %s", name, attachmentName)
 	}
@@ -38,7 +42,7 @@ func (r Runner) Attach(ctx context.Context, name string, data []byte) error {
 	if err := fsx.WriteFile(file, data, 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return err
 	}
-	return errors.Join(r.runLogged(ctx, shortTimeout, nil, "archive-push", file), os.Remove(file))
+	return errors.Join(r.runLogged(ctx, shortTimeout, nil, "archive-push", append(options, file)...), os.Remove(file))
 }
 
 // aliveName is the attachment that [Runner.MarkAlive] replaces.

@@ -11,9 +11,10 @@ import (
 // Error is a failure of a pgBackRest command.
 type Error struct {
 	Command string
-	Code    int    // exit status; 0 if pgBackRest reported success
-	Message string // for the operator, with a remedy
-	Output  string // pgBackRest's output, for logs
+	Code    int      // exit status; 0 if pgBackRest reported success
+	Message string   // for the operator, with a remedy
+	Output  string   // pgBackRest's output, for logs
+	Found   Evidence // see [EvidenceIn]
 }
 
 // Error returns Message, which is self-contained.

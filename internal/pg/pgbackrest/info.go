@@ -46,7 +46,18 @@ type Backup struct {
 	Damaged bool
 	// Blocks is true for a block incremental backup; see [SupportsBlocks].
 	Blocks bool
+	// Source is [Runner.Source]; empty for backups of older versions.
+	Source string
+
+	// [Evidence.Mark] sets the rest. Suspect is the reason to distrust the backup, and Unrestorable means that its files are damaged.
+	Suspect      string
+	Unrestorable bool
+	// DamagedWAL is the first damaged WAL file since the backup's start.
+	DamagedWAL string
 }
+
+// IsSuspect reports whether a restore should prefer another backup.
+func (b Backup) IsSuspect() bool { return b.Damaged || b.Suspect != "" }
 
 // infoJSON is the subset of the info output that is used.
 type infoJSON struct {
@@ -59,8 +70,9 @@ type infoJSON struct {
 		ID string
 	}
 	Backup []struct {
-		Archive  struct{ Start, Stop *string }
-		Database struct {
+		Annotation map[string]string
+		Archive    struct{ Start, Stop *string }
+		Database   struct {
 			ID   int
 			Repo int `json:"repo-key"`
 		}
@@ -122,6 +134,7 @@ func ParseInfo(data []byte) (Info, error) {
 			Label: b.Label, Repo: b.Database.Repo, Full: b.Type == "full", DependsOn: b.Reference,
 			Start: time.Unix(b.Timestamp.Start, 0).UTC(), Stop: time.Unix(b.Timestamp.Stop, 0).UTC(),
 			Size: b.Info.Size, StoredSize: b.Info.Repository.Delta, Damaged: b.Error, Blocks: b.Info.Repository.SizeMap > 0,
+			Source: b.Annotation[sourceAnnotation],
 		}
 		if b.LSN.Stop != "" {
 			var err error

@@ -170,5 +170,22 @@ func checkDamageDetection(t *testing.T, env *testEnv, r Runner, backups []Backup
 		t.Errorf("gaps without %s: %+v", lost, gaps)
 	}
 	env.write(t, strings.TrimPrefix(stored[0], env.dir), string(content[:len(content)/2]))
-	checkError(t, r.Verify(t.Context(), 1), "damaged")
+	env.write(t, "store/shop/backup/main/"+backups[0].Label+"/bundle/1", strings.Repeat("damaged", 1<<19))
+	err = r.Verify(t.Context(), 1)
+	checkError(t, err, "damaged")
+	want := Evidence{{Cause: DamagedWAL, Repo: 1, Archive: backups[0].Archive, WAL: lost.String()}, SuspectFiles(backups[0])}
+	if got := EvidenceIn(err).Merge(nil); !slices.Equal(got, want) {
+		t.Errorf("the verification has found %+v, want %+v", got, want)
+	}
+	err = r.Get(t.Context(), 1, lost.String(), filepath.Join(env.dir, "store/fetched"))
+	if got := EvidenceIn(err); !slices.Contains(got, want[0]) {
+		t.Errorf("the fetch has found %+v: %#v", got, err)
+	}
+	must.Succeed(t, r.StoreEvidence(t.Context(), want[:1].Dated(backups[0].Stop)))
+	must.Succeed(t, r.StoreEvidence(t.Context(), want[1:].Dated(backups[0].Stop)))
+	env.write(t, "store/shop/archive/main/"+backups[0].Archive+"/"+evidencePrefix+"00", "damaged")
+	archive, err = r.Archive(t.Context(), 1, backups[0].Archive)
+	if err != nil || !slices.Equal(archive.Evidence, want.Dated(backups[0].Stop)) {
+		t.Errorf("the repository has the evidence %+v: %v", archive.Evidence, err)
+	}
 }

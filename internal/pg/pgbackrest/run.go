@@ -46,6 +46,8 @@ const (
 	// maxOutputBytes limits buffered output. WAL listings can be longer; see [Runner.listArchive].
 	maxOutputBytes = 256 << 20
 	maxLogBytes    = 64 << 10
+	// maxVerifyLogBytes allows a line for each of many damaged files.
+	maxVerifyLogBytes = 16 << 20
 
 	// NetworkProcesses is the least number of copy processes for a repository on the network, where each mostly waits.
 	NetworkProcesses    = 4
@@ -201,10 +203,19 @@ func (r Runner) Restore(ctx context.Context, o RestoreOptions, progress Progress
 	getAny := strings.Join(append([]string{get}, r.onlyRepo...), " ")
 	command := hideWALAfter(o.LastWAL) + retryingRestoreCommand(get+" "+repoFlag(o.Repo), getAny, restoreRetryDelays)
 	err := r.runLogged(ctx, untilStalled, progress, "restore", append(o.args(), "--recovery-option=restore_command="+command)...)
-	var e *Error
-	if errors.As(err, &e) && (e.Code == codeFormat || e.Code == codeCrypto) {
-		info, _ := r.Info(ctx) // without the list, the first message stands
-		e.Message = cmp.Or(explainOldRelease(InstalledRelease(ctx), info.Backups, o), e.Message)
+	e, ok := errors.AsType[*Error](err)
+	if !ok {
+		return err
+	}
+	isUndecodable, isDamaged := e.Code == codeFormat || e.Code == codeCrypto, unrestoredRE.MatchString(e.Output)
+	if !isUndecodable && !isDamaged {
+		return err
+	}
+	info, _ := r.Info(ctx) // without the list, the first message stands
+	if tooOld := explainOldRelease(InstalledRelease(ctx), info.Backups, o); tooOld != "" {
+		e.Message = tooOld
+	} else if isDamaged {
+		e.Found = suspectListed(info.Backups, o.Repo, o.Backup)
 	}
 	return err
 }
@@ -231,11 +242,18 @@ func (r Runner) Remove(ctx context.Context, repo int, label string) error {
 
 // Verify checks the checksums of all files in a repository. It does not detect WAL that was never archived; see [FindGaps].
 func (r Runner) Verify(ctx context.Context, repo int) error {
-	out, err := r.output(ctx, untilStalled, "verify", repoFlag(repo), "--output=text", "--verbose")
+	out, log := &run.Buffer{Max: maxOutputBytes}, &run.Buffer{Max: maxVerifyLogBytes}
+	err := r.run(ctx, untilStalled, out, log, "verify", repoFlag(repo), "--output=text", "--verbose",
+		"--log-level-console=off", "--log-level-stderr=info")
 	if err != nil {
 		return err
 	}
-	return parseVerify(string(out))
+	err = parseVerify(out.String())
+	if e, ok := errors.AsType[*Error](err); ok {
+		info, _ := r.Info(ctx) // without the list, only WAL is named
+		e.Found = parseVerifyLog(log.String()+out.String(), repo, info.Backups)
+	}
+	return err
 }
 
 // Info lists the backups of all repositories.
@@ -269,7 +287,8 @@ func (r Runner) Archive(ctx context.Context, repo int, archive string) (Archive,
 			return Archive{}, fmt.Errorf("history of timeline %d: %w", timeline, err)
 		}
 	}
-	return a, nil
+	a.Evidence, err = r.readEvidence(ctx, repo, dir, a.EvidenceFiles)
+	return a, err
 }
 
 // listArchive parses the WAL listing as pgBackRest prints it.

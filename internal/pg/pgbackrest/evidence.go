@@ -1,0 +1,139 @@
+package pgbackrest
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Cause is the kind of a [Suspicion].
+type Cause string
+
+// The first two concern the backups of a period, and the others one backup or one WAL file.
+const (
+	DamagedSource Cause = "damaged_source"
+	FailedCheck   Cause = "failed_check"
+	DamagedBackup Cause = "damaged_backup"
+	DamagedWAL    Cause = "damaged_wal"
+)
+
+// Suspicion is one reason to distrust backups or WAL. Its times are Unix seconds, like those of backups.
+type Suspicion struct {
+	Cause Cause `json:"cause"`
+	// At is when it was last known to hold. A period ends then; 0 means that it has not ended.
+	At int64 `json:"at,omitzero"`
+	// Source is the node from which the backups of a period were read; "" means any. Since is the last sign of intact data.
+	Source string `json:"source,omitzero"`
+	Since  int64  `json:"since,omitzero"`
+	// Label and StopLSN identify a backup, also in a copy of its repository.
+	Label   string `json:"label,omitzero"`
+	StopLSN uint64 `json:"stop_lsn,omitzero"`
+	// Repo, Archive and WAL identify a WAL file.
+	Repo    int    `json:"repo,omitzero"`
+	Archive string `json:"archive,omitzero"`
+	WAL     string `json:"wal,omitzero"`
+}
+
+// SuspectPeriod suspects a node's backups since a time, which is zero if its data is not known to have ever been intact.
+func SuspectPeriod(cause Cause, source string, since time.Time) Suspicion {
+	return Suspicion{Cause: cause, Source: source, Since: max(since.Unix(), 0)}
+}
+
+// SuspectFiles says that a backup cannot be restored.
+func SuspectFiles(b Backup) Suspicion {
+	return Suspicion{Cause: DamagedBackup, Label: b.Label, StopLSN: b.StopLSN}
+}
+
+// Evidence is what is known against backups and WAL. Nothing is ever withdrawn, so its copies can be merged in any order.
+type Evidence []Suspicion
+
+// maxSuspicions bounds the stored evidence for each cause, so that many damaged files displace no period.
+const maxSuspicions = 100
+
+// Dated returns the evidence as of a time, which ends its periods.
+func (e Evidence) Dated(at time.Time) Evidence {
+	e = slices.Clone(e)
+	for i := range e {
+		e[i].At = at.Unix()
+	}
+	return e
+}
+
+// Merge returns the union of dated evidence, newest first.
+func (e Evidence) Merge(other Evidence) (out Evidence) {
+	all := slices.Concat(e, other)
+	slices.SortFunc(all, func(a, b Suspicion) int {
+		return cmp.Or(cmp.Compare(b.At, a.At), cmp.Compare(fmt.Sprint(b), fmt.Sprint(a)))
+	})
+	seen, counts := map[Suspicion]bool{}, map[Cause]int{}
+	for _, s := range all {
+		subject := s
+		subject.At = 0
+		if !seen[subject] && counts[s.Cause] < maxSuspicions {
+			seen[subject] = true
+			counts[s.Cause]++
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// DamagedWAL returns the damaged files of one archive.
+func (e Evidence) DamagedWAL(repo int, archive string) (files []Segment) {
+	for _, s := range e {
+		if file, err := ParseSegment(s.WAL); err == nil && s.Repo == repo && s.Archive == archive {
+			files = append(files, file)
+		}
+	}
+	return files
+}
+
+// Mark returns the backups with what is known against each. They must be in the order in which they were taken.
+func (e Evidence) Mark(backups []Backup) []Backup {
+	backups = slices.Clone(backups)
+	latest := map[int]int64{} // by repository; after a slow clock, a later backup has an earlier date
+	for i, b := range backups {
+		latest[b.Repo] = max(latest[b.Repo], b.Stop.Unix())
+		b = e.decideSuspect(b, latest[b.Repo])
+		for _, base := range backups[:i] {
+			if base.Repo == b.Repo && base.Suspect != "" && slices.Contains(b.DependsOn, base.Label) {
+				b.Suspect = cmp.Or(b.Suspect, "it needs the suspect backup "+base.Label)
+				b.Unrestorable = b.Unrestorable || base.Unrestorable
+			}
+		}
+		backups[i] = b
+	}
+	return backups
+}
+
+// decideSuspect marks one backup, without regard to those that it needs.
+func (e Evidence) decideSuspect(b Backup, ended int64) Backup {
+	for _, s := range e {
+		switch {
+		case s.Cause == DamagedBackup && s.Label == b.Label && s.StopLSN == b.StopLSN:
+			b.Suspect, b.Unrestorable = "its files are damaged", true
+		case s.Cause == DamagedSource && s.covers(b, ended):
+			b.Suspect = cmp.Or(b.Suspect, "it may have the damage that was found on "+s.Source)
+		case s.Cause == FailedCheck && s.covers(b, ended):
+			b.Suspect = cmp.Or(b.Suspect, "it may have the damage that a restore check found")
+		}
+	}
+	for _, file := range e.DamagedWAL(b.Repo, b.Archive) {
+		name := file.String()
+		if name < b.From.String() {
+			continue
+		}
+		b.DamagedWAL = min(name, cmp.Or(b.DamagedWAL, name))
+		if name <= b.To.String() {
+			b.Suspect, b.Unrestorable = "its own WAL is damaged", true
+		}
+	}
+	return b
+}
+
+// covers reports whether a backup may have read the source during the period.
+func (s Suspicion) covers(b Backup, ended int64) bool {
+	mayBeSource := s.Source == "" || b.Source == "" || s.Source == b.Source
+	return mayBeSource && ended > s.Since && (s.At == 0 || b.Start.Unix() < s.At)
+}

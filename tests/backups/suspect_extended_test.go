@@ -1,0 +1,45 @@
+//go:build full && extended
+
+package backups
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/tests/clustertest"
+	"pgha/tests/safety"
+)
+
+func TestSuspectBackup(t *testing.T) {
+	r := sharedRig(t)
+	defer r.withBackups(t)()
+	r.damageStep(t, "a restore after the repair", r.restoreAroundSuspect)
+}
+
+func (r *testRig) restoreAroundSuspect(t *testing.T, primary, replica string) {
+	r.MustRun(t, primary, "doctor", "--data")
+	clustertest.Must(t, os.Truncate(r.RelationFile(t, replica, "cold"), 3*8192))
+	var bad api.BackupResult
+	clustertest.Decode(t, r.MustRun(t, primary, "backup", "now", "--full", "--json"), &bad)
+	clustertest.AwaitTrue(t, "a time that the backup reaches", func() bool { return time.Now().After(bad.Backup.RestorableFrom()) })
+	r.MustRun(t, primary, "backup", "point", "suspect")
+	r.MustFail(t, primary, []string{"doctor", "--data"}, replica+": DAMAGED")
+	r.MustRun(t, primary, "recover", "data", "--yes", "--discard")
+
+	var side api.Beside
+	clustertest.Decode(t, r.MustRun(t, primary, "restore", "--beside", "--to", "point:suspect", "--yes", "--json"), &side)
+	r.CheckData(t, safety.WrongRestoredData, side.Node, coldRows, coldCount, "--beside")
+	r.MustRun(t, primary, "restore", "drop")
+
+	r.AwaitStatus(t, primary, "a new backup", func(s api.Status) bool { return s.Backups.LastFull.Label > bad.Backup.Label })
+	var list []api.Backup
+	clustertest.Decode(t, r.MustRun(t, replica, "backup", "list", "--json"), &list)
+	list = slices.DeleteFunc(list, func(b api.Backup) bool { return !b.IsSuspect() })
+	if len(list) != 1 || list[0].Label != bad.Backup.Label || !strings.Contains(list[0].Suspect, replica) {
+		t.Errorf("the suspect backups are %+v, want %s", list, bad.Backup.Label)
+	}
+}
