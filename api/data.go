@@ -38,13 +38,13 @@ type DataState struct {
 // IsDamaged reports whether any damage is known.
 func (d DataState) IsDamaged() bool { return d.Reported != "" || len(d.Damage) > 0 }
 
-// NeedsCopy reports whether a node may have damage that no REINDEX repairs.
+// NeedsCopy reports whether a node may have damage beyond indexes and maps, which can be rebuilt.
 func (d DataState) NeedsCopy() bool {
 	// PostgreSQL keeps the changed pages of a missing file even after its index is dropped, and every checkpoint fails on them.
-	outlastsReindex := func(f datacheck.Finding) bool {
-		return f.Kind != datacheck.KindIndex || f.Fault == datacheck.MissingFile
+	outlastsRebuild := func(f datacheck.Finding) bool {
+		return f.Kind != datacheck.KindIndex && !f.IsInMap() || f.Fault == datacheck.MissingFile
 	}
-	return !d.IsFullyNamed() || slices.ContainsFunc(d.Damage, outlastsReindex)
+	return !d.IsFullyNamed() || slices.ContainsFunc(d.Damage, outlastsRebuild)
 }
 
 // IsFullyNamed reports whether the findings list all known damage.
@@ -54,7 +54,8 @@ func (d DataState) IsFullyNamed() bool {
 
 // MayTaint reports whether a backup that ended at this time may have copied the node's damage without noticing it.
 func (d DataState) MayTaint(ended time.Time) bool {
-	isSilent := slices.ContainsFunc(d.Damage, datacheck.Finding.IsLoss) || d.NoChecksums && d.IsDamaged()
+	isUnnoticed := func(f datacheck.Finding) bool { return !f.IsInMap() && (f.IsLoss() || d.NoChecksums) }
+	isSilent := slices.ContainsFunc(d.Damage, isUnnoticed) || d.NoChecksums && d.Reported != ""
 	return isSilent && ended.After(d.Intact)
 }
 
@@ -122,6 +123,8 @@ func (s Status) VerifiedText() string {
 // DataReport is the result of a verification.
 type DataReport struct {
 	Nodes []NodeData `json:"nodes"`
+	// NotChecked lists what the verification has checked on no node.
+	NotChecked []string `json:"not_checked,omitempty"`
 }
 
 // NodeData is one node's part of a [DataReport].
@@ -158,6 +161,7 @@ type RepairRequest struct {
 // Repair lists the steps that repair damaged data, in their order. It is empty if nothing is damaged.
 type Repair struct {
 	Reindex    []datacheck.Finding `json:"reindex,omitempty"`
+	Maps       []datacheck.Finding `json:"maps,omitempty"`       // free space and visibility maps
 	Switchover string              `json:"switchover,omitempty"` // the new primary
 	Copy       []string            `json:"copy,omitempty"`       // the nodes that copy the primary
 }

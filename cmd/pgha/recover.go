@@ -52,7 +52,7 @@ func recoverDataCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "data",
 		Usage: "repair damaged data from the node that has an intact copy",
-		Description: "Verifies all data nodes. It then rebuilds damaged indexes, copies a damaged replica again, or switches over and\n" +
+		Description: "Verifies all data nodes. It then rebuilds indexes and maps, copies a damaged replica again, or switches over and\n" +
 			"copies the former primary. Without an intact copy it changes nothing, and shows how to restore from a backup.",
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "discard", Usage: "delete a damaged copy instead of moving it aside"},

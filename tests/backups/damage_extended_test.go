@@ -3,8 +3,8 @@
 package backups
 
 import (
+	"bytes"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -22,6 +22,8 @@ func TestDamagedDataVariants(t *testing.T) {
 	r.damageStep(t, "a deleted file with unwritten changes", r.repairDeletedFile)
 	r.damageStep(t, "a catalog that every session needs", r.repairCatalog)
 	r.damageStep(t, "a truncated primary without its replica", r.findTruncationAlone)
+	r.damageStep(t, "maps on both nodes", r.repairMaps)
+	r.damageStep(t, "an index while commits wait", r.repairInStrictMode)
 	r.damageStep(t, "both copies", r.restoreDamagedTable)
 }
 
@@ -102,6 +104,44 @@ func (r *testRig) findTruncationAlone(t *testing.T, primary, replica string) {
 	r.MustRun(t, primary, "recover", "data", "--yes", "--discard")
 }
 
+func (r *testRig) repairMaps(t *testing.T, primary, replica string) {
+	clustertest.AwaitTrue(t, "a visibility map", func() bool {
+		r.Query(t, primary, "VACUUM cold")
+		return r.Query(t, primary, "SELECT pg_relation_size('cold', 'vm') > 0") == "t"
+	})
+	const vacuums = "SELECT pg_stat_get_vacuum_count('cold'::regclass)"
+	vacuumed := r.Query(t, primary, vacuums)
+	for _, file := range []string{r.RelationFile(t, primary, "cold"), r.RelationFile(t, replica, "cold")} {
+		clustertest.Must(t, os.WriteFile(file+"_fsm", bytes.Repeat([]byte{0xff}, 3*8192), 0))
+		clustertest.Must(t, os.WriteFile(file+"_vm", bytes.Repeat([]byte{0xff}, 8192), 0))
+	}
+	r.MustFail(t, primary, []string{"doctor", "--data"}, primary+": DAMAGED", replica+": DAMAGED")
+	const start = "SELECT pg_postmaster_start_time()"
+	started := r.Query(t, replica, start, "--node", replica)
+	t.Log(r.MustRun(t, primary, "recover", "data", "--yes"))
+	r.requireLeader(t, primary)
+	if r.Query(t, replica, start, "--node", replica) != started {
+		t.Error("the replica was restarted")
+	}
+	if r.Query(t, primary, vacuums) == vacuumed {
+		t.Error("no VACUUM has filled the maps")
+	}
+}
+
+func (r *testRig) repairInStrictMode(t *testing.T, primary, replica string) {
+	r.MustRun(t, primary, "config", "set", "--yes", "strict=on")
+	r.DamagePage(t, primary, "cold_pkey")
+	r.MustFail(t, primary, []string{"doctor", "--data"}, "the index public.cold_pkey")
+	clustertest.Must(t, r.PowerOff(replica))
+	clustertest.AwaitTrue(t, "the refusal to wait", func() bool {
+		_, err := r.Pgha(timeoutCtx(t, waitTimeout), primary, "recover", "data", "--dry-run")
+		return err != nil && strings.Contains(err.Error(), "pgha config set strict=off")
+	})
+	r.MustRun(t, primary, "config", "set", "--yes", "strict=off")
+	r.MustRun(t, primary, "recover", "data", "--yes")
+	clustertest.Must(t, r.PowerOn(t.Context(), replica))
+}
+
 // The steps are those of the runbook.
 func (r *testRig) restoreDamagedTable(t *testing.T, primary, replica string) {
 	var good api.BackupResult
@@ -110,19 +150,13 @@ func (r *testRig) restoreDamagedTable(t *testing.T, primary, replica string) {
 	r.DamagePage(t, replica, "cold")
 	r.ExitCode(t, primary, "backup", "now", "--full")
 	r.AwaitCondition(t, primary, api.CodeDataDamaged, replica)
-	_, refusal := r.Pgha(timeoutCtx(t, waitTimeout), primary, "recover", "data", "--yes")
-	if refusal == nil || !strings.Contains(refusal.Error(), "The last good backup is "+good.Backup.Label) {
-		t.Fatalf("got %v, want the backup %s", refusal, good.Backup.Label)
+	book := r.openRunbook(t, primary)
+	if !strings.Contains(book.advice, "The last good backup is "+good.Backup.Label) {
+		t.Fatalf("want the backup %s", good.Backup.Label)
 	}
-	t.Log(refusal)
-	arguments := regexp.MustCompile(`restore --to .*`).FindString(refusal.Error())
-	out, err := r.Host(primary).Run(timeoutCtx(t, 3*waitTimeout), "sh", "-c", bin+" "+arguments+" --yes")
-	clustertest.Must(t, err)
-	t.Log(out)
-	schema := r.Query(t, primary, "SELECT schemaname FROM pg_tables WHERE tablename = 'cold' AND schemaname <> 'public'")
-	r.Query(t, primary, "BEGIN; SET LOCAL session_replication_role = replica; TRUNCATE cold; "+
-		"INSERT INTO cold OVERRIDING SYSTEM VALUE TABLE "+schema+".cold; COMMIT")
-	r.Query(t, primary, "DROP SCHEMA "+schema+" CASCADE")
+	book.restore(t, "LATEST")
+	book.sql(t, runbookBlock(t, "TRUNCATE"))
+	book.sql(t, "DROP SCHEMA LATEST CASCADE")
 	r.MustRun(t, primary, "recover", "data", "--dry-run")
 	r.MustRun(t, primary, "recover", "data", "--yes")
 	r.MustRun(t, primary, "backup", "now", "--full")

@@ -18,17 +18,17 @@ import (
 
 const (
 	// coldRows reads the table itself, and coldKeys its index.
-	coldRows  = "SELECT count(*) FROM cold WHERE body = md5(id::text)"
-	coldKeys  = "SET enable_seqscan = off; SELECT count(*) FROM cold WHERE id > 0"
-	coldCount = "20000"
-	coldTable = "the table public.cold in the database app"
+	coldRows   = "SELECT count(*) FROM cold WHERE body = md5(id::text)"
+	coldKeys   = "SET enable_seqscan = off; SELECT count(*) FROM cold WHERE id > 0"
+	coldCount  = "20000"
+	coldInsert = "INSERT INTO cold SELECT i, md5(i::text) FROM generate_series(1, " + coldCount + ") i"
+	coldTable  = "the table public.cold in the database app"
 )
 
 // damageStep runs a scenario under writes, with a table that no client uses. Afterwards each node must have all of its rows.
 func (r *testRig) damageStep(t *testing.T, name string, run func(t *testing.T, primary, replica string)) {
 	r.Step(t, name, func(t *testing.T, _ *testbed.Writer) {
-		r.Query(t, "n1", `CREATE TABLE cold (id int PRIMARY KEY, body text) WITH (autovacuum_enabled = off);
-			INSERT INTO cold SELECT i, md5(i::text) FROM generate_series(1, `+coldCount+`) i`)
+		r.Query(t, "n1", "CREATE TABLE cold (id int PRIMARY KEY, body text) WITH (autovacuum_enabled = off); "+coldInsert)
 		r.Query(t, "n1", "VACUUM (FREEZE, ANALYZE) cold")
 		primary := r.AwaitHealthy(t).Leader
 		run(t, primary, clustertest.OtherDataNode(primary))
@@ -89,30 +89,44 @@ func (r *testRig) repairPrimary(t *testing.T, primary, replica string) {
 	t.Log(r.MustRun(t, primary, "recover", "data", "--dry-run"))
 	r.MustRun(t, primary, "recover", "data", "--yes")
 	r.requireLeader(t, replica)
-	aside, err := filepath.Glob(r.Host(primary).Path(clustertest.DataDir + ".aside-*"))
+	r.removeKeptData(t, primary)
+}
+
+// removeKeptData requires that a host's former data was moved aside.
+func (r *testRig) removeKeptData(t *testing.T, host string) {
+	t.Helper()
+	aside, err := filepath.Glob(r.Host(host).Path(clustertest.DataDir + ".aside-*"))
 	if err != nil || len(aside) == 0 {
-		t.Fatalf("the damaged data was not kept: %v", err)
+		t.Fatalf("the former data was not kept: %v", err)
 	}
 	clustertest.Must(t, os.RemoveAll(aside[len(aside)-1]))
 }
 
-// A rewind would cut the former primary's index to the size of the damaged one.
-func (r *testRig) failOverToDamage(t *testing.T, primary, replica string) {
-	file := clustertest.DataDir + "/" + r.Query(t, primary, "SELECT pg_relation_filepath('cold_pkey')")
-	clustertest.Must(t, os.Truncate(r.RelationFile(t, replica, "cold_pkey"), 2*8192))
-	r.MustFail(t, primary, []string{"doctor", "--data"}, "the index public.cold_pkey")
-	intact, err := os.ReadFile(r.Host(primary).Path(file))
-	clustertest.Must(t, err)
+// failOverAndKeep cuts the power of the primary, which must not follow the damaged node when it returns.
+func (r *testRig) failOverAndKeep(t *testing.T, primary, damaged string) {
+	t.Helper()
 	clustertest.Must(t, r.PowerOff(primary))
-	r.AwaitStatus(t, replica, "a failover", func(s api.Status) bool { return s.Leader == replica })
+	r.AwaitStatus(t, damaged, "a failover", func(s api.Status) bool { return s.Leader == damaged })
 	clustertest.Must(t, r.PowerOn(t.Context(), primary))
-	r.AwaitStatus(t, replica, "the refusal to rewind", func(s api.Status) bool {
+	r.AwaitStatus(t, damaged, "the refusal to rewind", func(s api.Status) bool {
 		return strings.Contains(strings.Join(s.ToDo, "\n"), "its data is kept")
 	})
+}
+
+// A rewind would cut the former primary's table to the size of the damaged one.
+func (r *testRig) failOverToDamage(t *testing.T, primary, replica string) {
+	file := clustertest.DataDir + "/" + r.Query(t, primary, "SELECT pg_relation_filepath('cold')")
+	clustertest.Must(t, os.Truncate(r.RelationFile(t, replica, "cold"), 2*8192))
+	r.MustFail(t, primary, []string{"doctor", "--data"}, coldTable)
+	intact, err := os.ReadFile(r.Host(primary).Path(file))
+	clustertest.Must(t, err)
+	r.failOverAndKeep(t, primary, replica)
 	if kept, err := os.ReadFile(r.Host(primary).Path(file)); !bytes.Equal(kept, intact) {
 		safety.LostCommits.Errorf(t, "the former primary's file has changed: %d of %d bytes, %v", len(kept), len(intact), err)
 	}
 	r.MustFail(t, replica, []string{"doctor", "--data"}, replica+": DAMAGED", primary+": not verified")
+	r.Query(t, replica, "TRUNCATE cold; "+coldInsert)
 	r.MustRun(t, replica, "recover", "data", "--yes")
 	r.requireLeader(t, replica)
+	r.removeKeptData(t, primary)
 }

@@ -18,7 +18,6 @@ import (
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/collation"
 	"pgha/internal/pg/datacheck"
-	"pgha/internal/pg/patroni"
 )
 
 // ListBackups returns the backups in the repositories.
@@ -31,24 +30,23 @@ type repairer struct {
 }
 
 // evaluate plans from the stored findings, and returns the primary too.
-func (r repairer) evaluate(
-	ctx context.Context, n *node.Node, req api.RepairRequest, unverified []string,
-) (api.Repair, switchover.Member, error) {
-	o, _, err := switchover.Observe(ctx, n)
+func (r repairer) evaluate(ctx context.Context, n *node.Node, unverified []string) (api.Repair, switchover.Member, error) {
+	o, l, err := switchover.Observe(ctx, n)
 	primary, _ := o.Member(o.Leader)
 	if err != nil {
 		return api.Repair{}, primary, err
 	}
 	repair, err := decideRepair(o, unverified)
 	if errors.Is(err, errNoIntactCopy) {
-		backups, listErr := r.listBackups(ctx)
-		return repair, primary, fmt.Errorf("%w.\n%s", err, restoreAdvice(o, backups, listErr))
+		facts := restoreFacts{Observation: o, history: l.View.History, writesWait: n.World().WritesWait()}
+		facts.backups, facts.listErr = r.listBackups(ctx)
+		return repair, primary, fmt.Errorf("%w.\n%s", err, restoreAdvice(facts))
 	}
-	// The copy would refuse too, but only after the switchover.
-	local, _ := patroni.InspectDataDir(n.Config.Postgres.DataDir)
-	if err == nil && len(repair.Copy) > 0 && local.HasTablespaces && !req.Discard {
-		err = cluster.Errorf(cluster.CodeConflict, "the damaged data of %s has tablespaces, which cannot be moved aside: "+
-			"repeat with --discard, which deletes it after the other copy is verified", api.AndList(repair.Copy))
+	if err == nil {
+		err = decideUnblocked(repair, n.World().WritesWait())
+	}
+	if err == nil && len(repair.Maps) > 0 {
+		err = node.RequireOneVersion(n.World().Members)
 	}
 	if err == nil && len(repair.Copy) > 0 {
 		err = requireCopy(ctx, n, cmp.Or(repair.Switchover, o.Leader), repair.Copy...)
@@ -57,7 +55,7 @@ func (r repairer) evaluate(
 }
 
 func (r repairer) plan(ctx context.Context, n *node.Node, req api.RepairRequest) (api.Plan, error) {
-	repair, primary, err := r.evaluate(ctx, n, req, nil)
+	repair, primary, err := r.evaluate(ctx, n, nil)
 	p := api.Plan{Title: "Repair damaged data", Steps: []string{"Every data node verifies its data."}}
 	if errors.Is(err, errNoIntactCopy) { // the operator may have restored the tables since
 		p.Steps = append(p.Steps, strings.Split("If the known damage is still there, nothing changes, because "+err.Error(), "\n")...)
@@ -68,6 +66,9 @@ func (r repairer) plan(ctx context.Context, n *node.Node, req api.RepairRequest)
 	}
 	for _, index := range repair.Reindex {
 		p.Steps = append(p.Steps, fmt.Sprintf("%s rebuilds %s, while writes continue.", primary.Name, index.Subject()))
+	}
+	for _, f := range repair.Maps {
+		p.Steps = append(p.Steps, fmt.Sprintf("%s rebuilds a map of %s in place, while writes continue.", f.Node, f.Subject()))
 	}
 	if repair.Switchover != "" {
 		p.Steps = append(p.Steps, fmt.Sprintf("If %s is intact, it takes over from %s.", repair.Switchover, primary.Name))
@@ -83,23 +84,23 @@ func (r repairer) plan(ctx context.Context, n *node.Node, req api.RepairRequest)
 		p.Warning = "Until a copy is complete, that node cannot take over."
 	}
 	if len(p.Steps) == 1 {
-		p.Steps = append(p.Steps, "No damage is known so far. If indexes are damaged, they are rebuilt.")
+		p.Steps = append(p.Steps, "No damage is known so far. If indexes or maps are damaged, they are rebuilt.")
 	}
 	p.Warning = strings.TrimSpace(p.Warning + " " + overwriteWarning(primary))
 	return p, nil
 }
 
-// overwriteWarning covers the one way in which damage reaches the replicas through the WAL.
+// overwriteWarning covers the damage that reaches the replicas through the WAL.
 func overwriteWarning(primary switchover.Member) string {
-	if !slices.ContainsFunc(primary.Data.Damage, func(f datacheck.Finding) bool { return f.IsLoss() && f.Kind != datacheck.KindIndex }) {
+	if !slices.ContainsFunc(primary.Data.Damage, spreadsThroughWAL) {
 		return ""
 	}
-	return primary.Name + " has served with missing pages, and new rows may have replaced them on all nodes: " +
-		"compare those tables with a backup (pgha help damaged-data)."
+	return primary.Name + " has served with missing pages or commits, and may have overwritten their rows on all nodes: " +
+		"compare the tables with a backup (pgha help damaged-data)."
 }
 
 func (r repairer) run(ctx context.Context, n *node.Node, op *ops.Run, req api.RepairRequest) (api.Repair, error) {
-	confirmed, verified, _ := r.evaluate(ctx, n, req, nil) // a refusal may rest on damage that is gone
+	confirmed, verified, _ := r.evaluate(ctx, n, nil) // a refusal may rest on damage that is gone
 	report, err := integrity.Verify(ctx, n, op, integrity.Options{})
 	if err != nil {
 		return api.Repair{}, err
@@ -111,8 +112,8 @@ func (r repairer) run(ctx context.Context, n *node.Node, op *ops.Run, req api.Re
 			unverified = append(unverified, data.Node)
 		}
 	}
-	repair, primary, err := r.evaluate(ctx, n, req, unverified)
-	switch isEmpty := len(repair.Reindex) == 0 && len(repair.Copy) == 0; {
+	repair, primary, err := r.evaluate(ctx, n, unverified)
+	switch isEmpty := len(repair.Reindex)+len(repair.Maps)+len(repair.Copy) == 0; {
 	case errors.Is(err, errNoIntactCopy):
 		return api.Repair{}, cluster.Errorf(cluster.CodeConflict, "nothing was changed, because %s", err)
 	case err != nil:
@@ -141,9 +142,12 @@ func (r repairer) run(ctx context.Context, n *node.Node, op *ops.Run, req api.Re
 
 // applyRepair verifies after each kind of repair, which also ends the stored damage.
 func applyRepair(ctx context.Context, n *node.Node, op *ops.Run, repair api.Repair, primary string, discard bool) error {
-	if len(repair.Reindex) > 0 {
-		op.IfAborted("some indexes may be rebuilt already: repeat the command")
+	if len(repair.Reindex)+len(repair.Maps) > 0 {
+		op.IfAborted("some indexes or maps may be rebuilt already: repeat the command")
 		if err := rebuildIndexes(ctx, n, op, primary, repair.Reindex); err != nil {
+			return err
+		}
+		if err := rebuildMaps(ctx, n, op, primary, repair.Maps); err != nil {
 			return err
 		}
 		if err := requireRepaired(ctx, n, op, repair.Copy); err != nil || len(repair.Copy) == 0 {

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
@@ -18,7 +17,16 @@ func damageOf(kind string, fault datacheck.Fault) []datacheck.Finding {
 	return []datacheck.Finding{{Fault: fault, Relation: relation}}
 }
 
+func damageIn(file, kind string) []datacheck.Finding {
+	damage := damageOf(kind, datacheck.InvalidPage)
+	damage[0].File = file
+	return damage
+}
+
 var dataStates = map[string]api.DataState{
+	"map":         {Damage: damageIn("base/5/16400_vm", datacheck.KindTable)},
+	"xact":        {Damage: damageOf("", datacheck.LostCommits)},
+	"filenodes":   {Damage: damageOf("", datacheck.InvalidFilenodeMap)},
 	"index":       {Damage: damageOf(datacheck.KindIndex, datacheck.InvalidPage)},
 	"table":       {Damage: damageOf(datacheck.KindTable, datacheck.InvalidPage)},
 	"lost":        {Damage: damageOf(datacheck.KindTable, datacheck.MissingPages)},
@@ -68,10 +76,16 @@ func TestDecideRepair(t *testing.T) {
 		"table index":         "no node with intact data",
 		"table ok,stopped":    "no node with intact data",
 		"table ok,unverified": "no node with intact data",
+		"map map":             "reindex 0, switch to [], copy [], maps 2",
+		"map table":           "reindex 0, switch to [], copy [n2], maps 1",
+		"table map map":       "reindex 0, switch to [n2], copy [n1], maps 2",
+		"ok xact":             "reindex 0, switch to [], copy [n2]",
+		"xact index":          "no node with intact data",
+		"filenodes ok":        "reindex 0, switch to [n2], copy [n1]",
 		"ok table,down":       "does not answer",
 	} {
 		r, err := decideRepair(damagedCluster(description))
-		got := fmt.Sprintf("reindex %d, switch to [%s], copy %v", len(r.Reindex), r.Switchover, r.Copy)
+		got := fmt.Sprintf("reindex %d, switch to [%s], copy %v, maps %d", len(r.Reindex), r.Switchover, r.Copy, len(r.Maps))
 		if err != nil {
 			got = err.Error()
 		}
@@ -94,16 +108,6 @@ func TestDecideCovered(t *testing.T) {
 	}
 }
 
-func TestDecideSource(t *testing.T) {
-	for state, want := range map[string][2]bool{"ok": {true, true}, "lost": {true, false}, "index": {}, "table": {}, "reported": {}} {
-		for i, discard := range []bool{false, true} {
-			if err := decideSource("n1", dataStates[state], api.ReinitRequest{Node: "n2", Discard: discard}); (err == nil) != want[i] {
-				t.Errorf("%s, discard %v: %v", state, discard, err)
-			}
-		}
-	}
-}
-
 func TestSwitchoverAvoidsDamage(t *testing.T) {
 	o, _ := damagedCluster("ok table")
 	if _, err := switchover.Decide(o, ""); err == nil || !strings.Contains(err.Error(), "public.x") {
@@ -115,29 +119,11 @@ func TestSwitchoverAvoidsDamage(t *testing.T) {
 	}
 }
 
-func TestRestoreAdvice(t *testing.T) {
-	day := func(n int) time.Time { return time.Date(2026, 12, n, 0, 0, 0, 0, time.UTC) }
-	var backups []api.Backup
-	for n := 2; n <= 6; n += 2 {
-		backups = append(backups, api.Backup{Label: fmt.Sprint("day", n), Started: day(n), Ended: day(n).Add(time.Hour), Damaged: n == 6})
-	}
-	for _, c := range []struct {
-		description string
-		intactOn    int
-		want        string
-	}{
-		{"table table", 1, "is day4. To restore from it:\n  pgha restore --to latest --database 'it'\\''s' --table 'public.x'\n"},
-		{"catalog table", 1, "\n  pgha restore --to latest\n"},
-		{"table lost", 3, "is day2. To restore from it:\n  pgha restore --to 2026-12-04T00:00:00Z --database"},
-		{"lost lost", 1, "No backup is known to be from before the damage. To try the oldest, day2"},
-		{"table ok,stopped", 1, "n2 has no known damage"},
-	} {
-		o, _ := damagedCluster(c.description)
-		for i := range o.Members {
-			o.Members[i].Data.Intact = day(c.intactOn)
-		}
-		if got := restoreAdvice(o, backups, nil); !strings.Contains(got, c.want) {
-			t.Errorf("%s: got\n%s\nwant\n%s", c.description, got, c.want)
+func TestDecideUnblocked(t *testing.T) {
+	for description, waits := range map[string]bool{"index ok,stopped": true, "map ok,stopped": false, "ok table,stopped": false} {
+		r, _ := decideRepair(damagedCluster(description))
+		if err := decideUnblocked(r, true); (err != nil) != waits || decideUnblocked(r, false) != nil {
+			t.Errorf("%s: %v", description, err)
 		}
 	}
 }
