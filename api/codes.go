@@ -58,6 +58,8 @@ const (
 	CodeArchivingFillsDisk  Code = "archiving_fills_disk"
 	CodeWALGap              Code = "wal_gap"
 	CodeBackupDamaged       Code = "backup_damaged"
+	CodeCommitsLost         Code = "commits_lost"
+	CodeDataKept            Code = "data_kept"
 	CodeDataDamaged         Code = "data_damaged"
 	CodeBackupOverdue       Code = "backup_overdue"
 	CodeBehindSchedule      Code = "behind_schedule"
@@ -274,6 +276,8 @@ var clusterCodes = []CodeInfo{
 	critical(CodeArchivingFillsDisk, "unarchived WAL is filling the disk").alerts("PghaBackupDiskFills"),
 	warning(CodeWALGap, "a range of WAL (subject) is missing in the store").alerts("PghaBackupGap"),
 	critical(CodeBackupDamaged, "a backup (subject) has page checksum errors").check("backup-checksums"),
+	critical(CodeCommitsLost, "the primary has lost commits that [a replica (subject) still has](kept-data.md)"),
+	note(CodeDataKept, "data that the primary may lack was [moved aside](kept-data.md)"),
 	critical(CodeDataDamaged, "a node has [damaged or missing pages](runbooks/damaged-data.md)").check("data"),
 	warning(CodeBackupOverdue, "the last backup is older than 26 hours plus the duration of a full one").alerts("PghaBackupOld"),
 	note(CodeBehindSchedule, "scheduled work (subject) takes longer than its interval"),

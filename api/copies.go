@@ -24,6 +24,8 @@ type DataDir struct {
 	Path string `json:"path,omitempty"`
 	// Blocked is set if the node will not replace missing data with a copy of the primary by itself.
 	Blocked bool `json:"blocked,omitempty"`
+	// Kept is the newest directory that was moved aside because it may have data that the primary lacks.
+	Kept string `json:"kept,omitempty"`
 }
 
 // IsAbsent reports whether the database is known not to be there.

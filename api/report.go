@@ -155,6 +155,8 @@ type Report struct {
 	Claims []Claim `json:"claims,omitempty"`
 	// OutOfService is set on a node that neither votes nor serves until an operator acts. It is the code of the cause.
 	OutOfService Code `json:"out_of_service,omitempty"`
+	// ReplicasAhead lists the replicas that have replayed WAL which this primary has lost.
+	ReplicasAhead []string `json:"replicas_ahead,omitempty"`
 	// Damage names the known damage of the node's data, for members that cannot read it from etcd.
 	Damage string `json:"damage,omitempty"`
 	// DataDir and Repository are the node's two copies of the data.

@@ -152,6 +152,8 @@ type MemberStatus struct {
 	NotStreaming bool `json:"not_streaming,omitempty"`
 	// StreamError is the recent error of such a replica's WAL receiver.
 	StreamError string `json:"stream_error,omitempty"`
+	// Ahead means that the replica has replayed WAL which the primary has lost.
+	Ahead bool `json:"ahead,omitempty"`
 	// Astray explains why the replica can no longer follow the primary.
 	Astray string `json:"astray,omitempty"`
 	// LacksCommits is set if there is no primary and the member's WAL ends before the last acknowledged commits.

@@ -9,11 +9,13 @@ from pathlib import Path
 from typing import Any, Optional
 
 import pgha_diverged as diverged
+import pgha_keep as keep
 import pgha_unfinished as unfinished
 from pgha_durable import fsync
 from pgha_reuse import links_directory, rewind_with_reuse, rewind_without_reuse
 from pgha_timeline import rule
 from pgha_transfer import report
+from pgha_wal import has_hole
 from pgha_walsender import is_refused_login
 
 logger = logging.getLogger(__name__)
@@ -24,17 +26,14 @@ SLOT_WAIT_SECONDS = 30
 RECHECK_SECONDS = 15
 # Writes are paused while the shutdown checkpoint is on its way. After this time a rewind is the lesser harm.
 DELIVERY_SECONDS = 5
+# Nothing asks again later whether the data of a failed rewind may be deleted.
+CLEANUP_ATTEMPTS = 5
+# The status names a directory with this file (Go package programs).
+KEPT_MARKER = 'pgha_kept'
 
 
 class NotRewound(Exception):
     """Leaves Patroni's rewind before it deletes the data directory."""
-
-
-def may_hold_only_copy(synchronous: bool, timeline: Optional[int], keep_below: int, restored: bool) -> bool:
-    """Whether diverged data on a timeline may have acknowledged commits that the primary lacks."""
-    if (timeline or 0) < keep_below:
-        return True
-    return not synchronous and not restored
 
 
 def fork_point(history: list[Any], timeline: Optional[int]) -> tuple[int, bool]:
@@ -166,21 +165,44 @@ def replace_failed(ha: Any, reason: str) -> None:
         ha.failed_copy = aside, ha.cluster.leader and ha.cluster.leader.name
 
 
+def clean_up_failed(server: Any, aside: str, other_source: bool) -> None:
+    for _ in range(CLEANUP_ATTEMPTS):
+        action, _reason = keep.ask(server, keep.CLEANUP, {'other_source': other_source})
+        if action == keep.DELETE:
+            delete_aside(aside)
+        if action != keep.ASK_AGAIN:
+            return
+        time.sleep(1)
+
+
+def keep_data(server: Any, action: str, reason: str) -> None:
+    if action == keep.STAY:
+        report('problem', reason)
+    elif action == keep.MOVE_ASIDE and (aside := move_aside(server, 'aside', reason)):
+        with contextlib.suppress(OSError):  # the event names the directory too
+            Path(aside, KEPT_MARKER).touch()
+            fsync(aside)
+
+
 def guarded_rewind(ha: Any, pg_rewind: Any, source: Any) -> bool:
     """Runs with PostgreSQL stopped. False lets Patroni delete the data directory."""
     server, rewind = ha.state_handler, ha._rewind
-    _, timeline, lsn = rewind._get_local_timeline_lsn_from_controldata()
+    in_recovery, timeline, lsn = rewind._get_local_timeline_lsn_from_controldata()
     fork, restored = fork_point(rewind.primary_history, timeline)
     hidden = hidden_fork(rewind.primary_history, timeline)
     if hidden:
         fork, restored = hidden, True
-    at_risk = may_hold_only_copy(ha.is_synchronous_mode(), timeline, rule(ha, 'keep_below'), restored)
-    if at_risk and not loses_no_commits(server, rewind, fork):
-        move_aside(server, 'aside', 'this node may have the only copy of commits that an asynchronous or forced failover lost')
-        raise NotRewound
-    if hidden:
+    facts = {'timeline': timeline, 'fork': fork, 'end': lsn, 'standby': in_recovery, 'restored': restored, 'hole': has_hole(server),
+             'asynchronous': not ha.is_synchronous_mode(), 'forced': (timeline or 0) < rule(ha, 'keep_below')}
+    if facts['asynchronous'] or facts['forced']:  # an ordinary rejoin need not read its WAL
+        facts['no_commits'] = loses_no_commits(server, rewind, fork)
+    action, reason = keep.ask(server, keep.HIDDEN_FORK if hidden else keep.DIVERGED, facts)
+    if action == keep.DELETE:
         logger.warning('pgha: pg_rewind cannot find where the restore left timeline %s, so the primary is copied', timeline)
         return False
+    if action != keep.REWIND:
+        keep_data(server, action, reason)
+        raise NotRewound
 
     def rewind_from(login: Any) -> bool:
         if restored or not 0 < fork <= (lsn or 0):
@@ -195,9 +217,14 @@ def guarded_rewind(ha: Any, pg_rewind: Any, source: Any) -> bool:
         succeeded = rewind_from(dict(source, replication='database'))  # pg_rewind changes nothing before its login
     if succeeded or not unfinished.half_rewound(server.data_dir):
         unfinished.unmark(server.data_dir)  # a successful transfer has synced the data
-    if succeeded or restored:  # the operator has asked to replace this data, and the restore keeps the primary's
-        return bool(succeeded)
-    if not server.cancellable.is_cancelled and rewind.check_leader_is_not_in_recovery(source):
+    if succeeded:
+        return True
+    action, reason = keep.ask(server, keep.FAILED_REWIND, facts)
+    if action == keep.DELETE:
+        return False
+    if action != keep.REPLACE:
+        keep_data(server, action, reason)
+    elif not server.cancellable.is_cancelled and rewind.check_leader_is_not_in_recovery(source):
         replace_failed(ha, 'the rewind failed (%s)' % server.cancellable.last_error)
     raise NotRewound
 
@@ -209,6 +236,8 @@ def remember_history(rewind: Any) -> None:
     def forget_and_check(self: Any, leader: Any) -> None:
         self.primary_history = []
         check(self, leader)
+        if leader.data.get('role') in ('master', 'primary') and has_hole(self._postgresql):
+            self._state = import_module('patroni.postgresql.rewind').REWIND_STATUS.NEED
         ends = [line[1] for line in self.primary_history]
         if ends != sorted(ends):
             _, timeline, lsn = self._get_local_timeline_lsn()
@@ -330,9 +359,9 @@ def install() -> None:
         aside, source = self.failed_copy
         if started:
             self.failed_copy = '', ''
-        if started and aside and member and member.name == source:  # another primary may lack commits
+        if started and aside:
             try:
-                delete_aside(aside)
+                clean_up_failed(self.state_handler, aside, not member or member.name != source)
             except OSError as e:
                 logger.warning('pgha: cannot delete %s: %r', aside, e)
         return started

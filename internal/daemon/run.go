@@ -43,7 +43,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 			BeforePromote: d.backups.RearchiveBeforePromotion, BeforeStop: d.backups.UnblockShutdown,
 			WasReplica: d.image.Replica, DistrustReason: d.etcd.DistrustReason(),
 			EtcdVerified: d.etcd.IsVerified, ConfigureHeartbeat: d.heartbeatConfigFunc(), OnTrial: d.image.OnTrial,
-			CheckRewind: func(ctx context.Context) error { return integrity.CheckRewind(ctx, d.Node) },
+			CheckRewind: integrity.NewRewindGuard(d.Node).Answer,
 		})
 		if err != nil {
 			return err

@@ -39,14 +39,19 @@ func (r *walRecord) transactionEnd() (end TransactionEnd, ok bool) {
 	const (
 		transactionResource, operationMask           = 1, 0x70
 		commit, abort, commitPrepared, abortPrepared = 0x00, 0x20, 0x30, 0x40
-		topLevelXID, origin, longMain                = 252, 253, 254
 		epoch                                        = 946684800e6 // 2000-01-01 in microseconds
 	)
 	op := r[16] & operationMask
 	if r[17] != transactionResource || op != commit && op != abort && op != commitPrepared && op != abortPrepared {
 		return end, false
 	}
-	// These records refer to no block, and their main data begins with the time.
+	micros := int64(binary.NativeEndian.Uint64(r.mainData()))
+	return TransactionEnd{Time: time.UnixMicro(epoch + micros).UTC(), Abort: op == abort}, true
+}
+
+// mainData returns the start of the main data of a record that refers to no block.
+func (r *walRecord) mainData() []byte {
+	const topLevelXID, origin, longMain = 252, 253, 254
 	data := r[recordHeader:]
 	if data[0] == origin {
 		data = data[3:]
@@ -55,9 +60,7 @@ func (r *walRecord) transactionEnd() (end TransactionEnd, ok bool) {
 		data = data[5:]
 	}
 	if data[0] == longMain {
-		data = data[5:]
-	} else {
-		data = data[2:]
+		return data[5:]
 	}
-	return TransactionEnd{Time: time.UnixMicro(epoch + int64(binary.NativeEndian.Uint64(data))).UTC(), Abort: op == abort}, true
+	return data[2:]
 }

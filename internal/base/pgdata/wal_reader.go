@@ -34,8 +34,8 @@ const (
 // errAbandoned means that a crash left a record unfinished, and that the server went on with a new record on the next page.
 var errAbandoned = errors.New("the record was abandoned")
 
-// walRecord is the start of a record: its header, and enough data for the end of a backup or the time of a commit.
-type walRecord [recordHeader + 21]byte
+// walRecord is the start of a record: its header, and enough data for the end of a backup, the time of a commit or a truncation.
+type walRecord [recordHeader + 33]byte
 
 func (r *walRecord) previous() uint64    { return binary.NativeEndian.Uint64(r[8:]) }
 func (r *walRecord) is(kind byte) bool   { return r[17] == xlogResource && r[16]&0xF0 == kind }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"net/url"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,7 @@ import (
 	"pgha/internal/host/metrics"
 	"pgha/internal/node"
 	"pgha/internal/node/install"
+	"pgha/internal/node/keep"
 	"pgha/internal/node/programs"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
@@ -76,8 +78,8 @@ type Host struct {
 	OnTrial func() bool
 	// BeforePromote and BeforeStop are called just before the local PostgreSQL is promoted or stopped.
 	BeforePromote, BeforeStop func()
-	// CheckRewind returns the reason why Patroni must not rewind the local data now, or nil.
-	CheckRewind func(context.Context) error
+	// CheckRewind answers the launcher's question what may happen to the local data.
+	CheckRewind func(context.Context, url.Values) (keep.Verdict, error)
 	// ConfigureHeartbeat configures the heartbeat process. It is nil if there is none.
 	ConfigureHeartbeat func(gate.HeartbeatConfig)
 }

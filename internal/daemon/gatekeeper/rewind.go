@@ -1,18 +1,30 @@
 package gatekeeper
 
 import (
-	"errors"
+	"fmt"
 	"net/http"
 
-	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/node/keep"
 )
 
-// serveRewindCheck tells Patroni whether it may rewind the local data: 409 is a refusal, and 503 means that it must ask again.
+// serveRewindCheck tells Patroni what to do with the local data. With 409 the data stays, and 503 means that it must ask again.
 func (k *Keeper) serveRewindCheck(w http.ResponseWriter, r *http.Request) {
-	switch err := k.host.CheckRewind(r.Context()); {
-	case errors.Is(err, cluster.ErrConflict):
-		http.Error(w, err.Error(), http.StatusConflict)
-	case err != nil:
+	verdict, err := k.host.CheckRewind(r.Context(), r.URL.Query())
+	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
 	}
+	if r.URL.RawQuery == "" && verdict.Action == keep.MoveAside { // the launcher of pgha 0.5.0 takes every 200 for a rewind
+		verdict = keep.Verdict{Action: keep.Stay, Reason: verdict.Reason + "; to move it aside: pgha reinit " + k.n.Config.Name}
+	}
+	if verdict.Action != keep.Stay {
+		fmt.Fprintln(w, verdict.Action, verdict.Reason)
+		return
+	}
+	text := "PostgreSQL stays stopped and its data is kept, because " + verdict.Reason
+	if k.n.World().WritesWait() {
+		text += "; writes wait until then, also those of a repair; " + node.DisableStrictHint
+	}
+	http.Error(w, text, http.StatusConflict)
 }

@@ -62,6 +62,9 @@ func memberConditions(o observation, f nextstep.Facts, m api.MemberStatus) (out 
 	}
 	needsSyncReplica := !o.async && !m.Remote && !hasSyncReplica(o.members)
 	switch {
+	case m.Ahead:
+		message := "the primary " + o.leader + " has lost commits that " + m.Name + " still has"
+		return append(out, api.CodeCommitsLost.New(message, remedyFor(f, m)).On(o.leader).About(m.Name))
 	case m.Astray == patroni.NoSlotForRewind:
 		const remedy = "close some client connections, and it rejoins by itself; pgha top lists them"
 		return append(out, api.CodeReplicaNotStreaming.New(m.Name+" cannot rejoin"+api.Paren(m.Astray), remedy).On(m.Name))

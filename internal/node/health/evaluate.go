@@ -121,7 +121,8 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 		s.Next = slices.Insert(s.Next, 0, api.NextStep{Action: api.StepRepairHost, Node: o.self, Text: first[0].String()})
 	}
 	notes := slices.Concat(longWork(o.members), updateNotes, pendingRestarts(o.members), uninspectedDatabases(o.members),
-		w.Major.Conditions(), invalidDatabases(o.evidence[o.leader]), caNotes(w, self.Trusted, n.Now()), s.Backups.KeyConditions())
+		w.Major.Conditions(), invalidDatabases(o.evidence[o.leader]), caNotes(w, self.Trusted, n.Now()), s.Backups.KeyConditions(),
+		keptData(o.members))
 	s.Conditions = slices.Concat(first, verdictConditions(o, v), notes).Merged()
 	s.ToDo = slices.Concat(first.Lines(), v.todo, notes.Lines())
 	s.Findings = collectFindings(w, reports, n.Now())

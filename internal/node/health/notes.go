@@ -169,3 +169,14 @@ func pendingRestarts(members []api.MemberStatus) api.Conditions {
 		perNode(api.CodeSettingsPending, settings, "changed settings need a restart of PostgreSQL on %s",
 			"pgha restart --rolling --pending"))
 }
+
+// keptData reports the directories that may have data which the primary lacks. They are notes, as the nodes have new copies.
+func keptData(members []api.MemberStatus) (out api.Conditions) {
+	for _, m := range members {
+		if m.DataDir.Kept != "" {
+			message := m.Name + " keeps data that the primary may lack in " + api.Printable(m.DataDir.Kept)
+			out = append(out, api.CodeDataKept.New(message, "save what you need, and then delete it (pgha help kept-data)").On(m.Name))
+		}
+	}
+	return out
+}

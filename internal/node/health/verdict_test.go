@@ -129,6 +129,10 @@ func TestAssess(t *testing.T) {
 			false, "n2 is not in sync yet", "wait until n2", false},
 		{"replica astray", func(o *observation) { o.members[1].Sync = false; o.members[1].Astray = "its WAL is gone" },
 			api.Degraded, false, "n2 is not in sync yet", "n2 cannot follow the primary any more (its WAL is gone): pgha reinit n2", false},
+		{"replica ahead", func(o *observation) {
+			o.members[1].Sync, o.members[1].Ahead, o.members[1].Astray = false, true, "prev-link"
+		},
+			api.Degraded, false, "n2 is not in sync yet", "the primary n1 has lost commits that n2 still has: keep n2 running", false},
 		{"no slot for a rewind", func(o *observation) { o.members[1].Sync = false; o.members[1].Astray = patroni.NoSlotForRewind },
 			api.Degraded, false, "n2 is not in sync yet", "for a rewind): close some client connections", false},
 		{"replica tagged", func(o *observation) { o.members[1].NoFailover = true }, api.Degraded, false, "nofailover", "", true},

@@ -39,6 +39,7 @@ func TestDecide(t *testing.T) {
 		"healthy":         {func(*Facts, member, member) {}, ""},
 		"damaged replica": {func(_ *Facts, _, n2 member) { n2.Data = damage }, "run n1 pgha recover data"},
 		"damaged primary": {func(_ *Facts, n1, _ member) { n1.Data = damage }, "run n1 pgha recover data"},
+		"replica ahead":   {func(_ *Facts, _, n2 member) { n2.Ahead, n2.Astray = true, "forked" }, "repair_host n1"},
 		"both damaged":    {func(_ *Facts, n1, n2 member) { n1.Data, n2.Data = damage, damage }, "choose_backup n1"},
 		"damaged primary, silent replica": {func(_ *Facts, n1, n2 member) { n1.Data = damage; silence(n2) },
 			"start_host n2; choose_backup n1"},

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"pgha/api"
+	"pgha/internal/node/keep"
 	"pgha/internal/pg/patroni"
 )
 
@@ -49,6 +50,9 @@ func ForMember(f Facts, m api.MemberStatus) api.NextSteps {
 		return append(StartHosts(m.Name), Replace(f, m)...)
 	case m.Name == f.Primary:
 		return nil
+	case m.Ahead:
+		text := fmt.Sprintf("keep %s running, and save the rows that %s lacks from it: pgha help kept-data", m.Name, f.Primary)
+		return api.NextSteps{{Action: api.StepRepairHost, Node: f.Primary, Text: text}}
 	case m.OutOfService != "":
 		step := run(m.Name, "pgha reset --force")
 		step.Text = fmt.Sprintf("run pgha reset --force on %s, which moves its data aside, then on %s: pgha member replace %[1]s",
@@ -102,7 +106,8 @@ func Replace(f Facts, m api.MemberStatus) api.NextSteps {
 
 // unlessLastIntactCopy returns step, which replaces the data of m by the primary's, unless the primary's is damaged.
 func unlessLastIntactCopy(f Facts, m api.MemberStatus, step api.NextStep) api.NextSteps {
-	if isDataNode(m) && f.member(f.Primary).Data.IsDamaged() {
+	facts := keep.Facts{Occasion: keep.Reinit, Node: m.Name, Primary: f.Primary, PrimaryData: f.member(f.Primary).Data, Discard: true}
+	if isDataNode(m) && keep.Decide(facts).Action == keep.Stay {
 		return repairDamage(f)
 	}
 	return api.NextSteps{step}

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"pgha/api"
@@ -68,7 +69,24 @@ func (m *Manager) inspectDataDir() api.DataDir {
 		_, err = os.Lstat(control + ".old")
 		o.upgraded = err == nil
 	}
-	return decideDataDir(o)
+	found := decideDataDir(o)
+	found.Kept = findKeptData(dir)
+	return found
+}
+
+// findKeptData returns the newest directory that assets/launcher/pgha_rewind.py has marked as kept, or "".
+func findKeptData(dir string) (newest string) {
+	parent, name := filepath.Split(filepath.Clean(dir))
+	entries, _ := os.ReadDir(parent) // the result is only a note
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), name+".aside-") {
+			continue
+		}
+		if _, err := os.Lstat(filepath.Join(parent, e.Name(), "pgha_kept")); err == nil {
+			newest = filepath.Join(parent, e.Name())
+		}
+	}
+	return newest
 }
 
 func isUnreadable(path string) bool {

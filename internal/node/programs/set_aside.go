@@ -1,9 +1,11 @@
 package programs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -16,6 +18,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgtool"
 	"pgha/supervisor"
 )
 
@@ -35,9 +38,10 @@ type setAsideObservation struct {
 	parentReadOnly        bool // for this daemon
 	mountPoint            bool // dir is a mount point for this daemon
 	discard               bool // delete the data in place
+	tablespaceObstacle    error
 }
 
-// decideSetAside returns an error if this node's data may not be moved aside or deleted.
+// decideSetAside returns an error if this host cannot carry out the caller's verdict of package keep, or if that is outdated.
 func decideSetAside(o setAsideObservation) error {
 	noRoom := node.AdmitCopy(diskuse.Space{Free: o.free, Total: o.total}, o.need, diskuse.Roomy)
 	switch {
@@ -47,11 +51,10 @@ func decideSetAside(o setAsideObservation) error {
 		return cluster.Errorf(cluster.CodeConflict, "%s sees no primary %s to copy from: see pgha status", o.self, o.primary)
 	case o.info.State == patroni.DataDirEmpty, o.discard:
 		return nil
-	case o.info.HasTablespaces:
+	case o.tablespaceObstacle != nil:
 		return cluster.Errorf(cluster.CodeConflict,
-			"the data of %s has tablespaces outside of %s, which cannot be moved aside: repeat with --discard, which "+
-				"deletes them too"+discardRisk,
-			o.self, o.dir)
+			"%s cannot keep its tablespaces beside the new copy: %s; or repeat with --discard, which deletes them first"+discardRisk,
+			o.self, o.tablespaceObstacle)
 	case o.parentReadOnly:
 		return cluster.Errorf(cluster.CodeConflict,
 			"%s cannot move its data aside, as %s is read-only for it: repeat with --discard, which empties %s where "+
@@ -66,6 +69,30 @@ func decideSetAside(o setAsideObservation) error {
 		return cluster.Errorf(cluster.CodeConflict,
 			"%s has too little free space in %s: %s; or repeat with --discard, which deletes the old data first"+discardRisk,
 			o.self, filepath.Dir(o.dir), noRoom)
+	}
+	return nil
+}
+
+// admitTablespaces requires room for a second copy of the tablespaces, which the launcher puts into subdirectories of their locations.
+func admitTablespaces(dir string) error {
+	links, err := os.ReadDir(filepath.Join(dir, "pg_tblspc"))
+	if err != nil {
+		return err
+	}
+	needed := map[uint64]uint64{} // by device
+	for _, link := range links {
+		location := filepath.Join(dir, "pg_tblspc", link.Name())
+		var stat unix.Stat_t
+		if unix.Stat(location, &stat) != nil {
+			continue // nothing is left to keep
+		}
+		size, sizeErr := pgtool.DirSize(location, "pgha.", "pgsql_tmp", "lost+found")
+		free, total, err := host.DiskFree(location)
+		needed[stat.Dev] += uint64(size)
+		noRoom := node.AdmitCopy(diskuse.Space{Free: free, Total: total}, needed[stat.Dev], diskuse.Roomy)
+		if err := cmp.Or(sizeErr, err, noRoom); err != nil {
+			return fmt.Errorf("%s: %w", location, err)
+		}
 	}
 	return nil
 }
@@ -121,6 +148,9 @@ func (m *Manager) clearDataDir(ctx context.Context, size uint64, primary string,
 		if err != nil {
 			return "", err
 		}
+	}
+	if info.HasTablespaces && !discard {
+		o.tablespaceObstacle = admitTablespaces(dir)
 	}
 	if err := decideSetAside(o); err != nil {
 		return "", err

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -27,7 +28,8 @@ func TestDecideSetAside(t *testing.T) {
 		"the leader key's holder":  {change: func(o *setAsideObservation) { o.leader = "n2" }, wantErr: "is the primary"},
 		"another primary than his": {change: func(o *setAsideObservation) { o.leader = "n3" }, wantErr: "no primary n1"},
 		"no primary":               {change: func(o *setAsideObservation) { o.leader = "" }, wantErr: "no primary n1"},
-		"tablespaces":              {change: func(o *setAsideObservation) { o.info.HasTablespaces = true }, wantErr: "--discard"},
+		"tablespaces":              {change: func(o *setAsideObservation) { o.info.HasTablespaces = true }},
+		"a full tablespace":        {change: func(o *setAsideObservation) { o.tablespaceObstacle = syscall.ENOSPC }, wantErr: "--discard"},
 		"a read-only parent": {change: func(o *setAsideObservation) { o.parentReadOnly, o.mountPoint = true, true },
 			wantErr: "ReadWritePaths=/data under"},
 		"a mount point": {change: func(o *setAsideObservation) { o.mountPoint = true },

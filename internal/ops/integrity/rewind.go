@@ -1,42 +1,93 @@
 package integrity
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"net/url"
+	"strconv"
+	"sync"
 
-	"pgha/api"
-	"pgha/internal/model/cluster"
+	"pgha/internal/base/pgdata"
 	"pgha/internal/node"
+	"pgha/internal/node/keep"
 )
 
-// CheckRewind returns the reason why this node's data must not be rewound from the primary, or nil.
-func CheckRewind(ctx context.Context, n *node.Node) error {
-	l, err := n.Leadership(ctx)
-	if err != nil {
-		return err
-	}
-	w := n.World()
-	if w.Data == nil {
-		return errors.New("pgha has not read the cluster's state yet")
-	}
-	known, err := fetch(ctx, n)
-	if err != nil {
-		return err
-	}
-	return decideRewind(l.View.Leader, known[l.View.Leader], w.Restoring != nil)
+// RewindGuard answers the launcher before it rewinds or deletes this node's data.
+type RewindGuard struct {
+	n       *node.Node
+	mu      sync.Mutex
+	pending *forkComparison
 }
 
-// decideRewind keeps a node's data while the primary is damaged: pg_rewind cuts each file to the primary's size, and copies pages
-// without checking them. A node with damage of its own is kept too, because other tables may be intact only there.
-func decideRewind(primary string, state api.DataState, restoring bool) error {
-	const kept = "PostgreSQL stays stopped and its data is kept, because a rewind could copy the damage of the primary %s: %s"
-	switch {
-	case restoring:
-	case state.IsDamaged():
-		return cluster.Errorf(cluster.CodeConflict, kept, primary, api.RepairCommand)
-	case state.MayLackMore:
-		return cluster.Errorf(cluster.CodeConflict, kept, primary,
-			"it had more damaged files than were listed. Save this node's data, and then copy the primary with pgha reinit")
+// NewRewindGuard returns the guard of a data node.
+func NewRewindGuard(n *node.Node) *RewindGuard { return &RewindGuard{n: n} }
+
+// launcherQuestion is the query of assets/launcher/pgha_keep.py. The launcher of pgha 0.5.0 sends none.
+type launcherQuestion struct {
+	keep.Facts
+	timeline  int
+	fork, end uint64 // of the local WAL; 0 if unknown
+	isStandby bool
+}
+
+func parseQuestion(query url.Values) launcherQuestion {
+	number := func(name string) uint64 {
+		n, _ := strconv.ParseUint(query.Get(name), 10, 64) // 0 if it is absent
+		return n
+	}
+	return launcherQuestion{
+		Facts: keep.Facts{
+			Occasion: cmp.Or(keep.Occasion(query.Get("occasion")), keep.Diverged),
+			Async:    query.Has("asynchronous"), Forced: query.Has("forced"), Restored: query.Has("restored"),
+			NoCommits: query.Has("no_commits"), WALHole: query.Has("hole"), OtherSource: query.Has("other_source"),
+		},
+		timeline: int(number("timeline")), fork: number("fork"), end: number("end"), isStandby: query.Has("standby"),
+	}
+}
+
+// Answer adds the cluster's facts to the launcher's, and returns the verdict. After an error the launcher asks again.
+func (g *RewindGuard) Answer(ctx context.Context, query url.Values) (keep.Verdict, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	q := parseQuestion(query)
+	if err := g.addFacts(ctx, &q); err != nil {
+		return keep.Verdict{}, err
+	}
+	isRestored := q.Restored || g.n.World().Restoring != nil
+	if keep.Decide(q.Facts).Action == keep.Rewind && !isRestored && min(q.fork, q.end) != 0 {
+		if err := g.addComparison(ctx, &q); err != nil {
+			return keep.Verdict{}, err
+		}
+	}
+	if q.Occasion != keep.Cleanup && (q.Held || keep.LacksRows(q.PrimaryData)) {
+		if err := markHeld(g.n); err != nil {
+			return keep.Verdict{}, err
+		}
+	}
+	return keep.Decide(q.Facts), nil
+}
+
+func (g *RewindGuard) addFacts(ctx context.Context, q *launcherQuestion) error {
+	l, err := g.n.Leadership(ctx)
+	if err != nil {
+		return err
+	}
+	q.Node, q.Primary = g.n.Config.Name, l.View.Leader
+	w := g.n.World()
+	if w.Data == nil || q.Primary == "" {
+		return errors.New("pgha does not know the primary yet")
+	}
+	known, err := fetch(ctx, g.n)
+	if err != nil {
+		return err
+	}
+	if w.Restoring == nil { // otherwise the record may describe the replaced files
+		q.PrimaryData = known[q.Primary]
+	}
+	q.Held = isHeld(g.n)
+	if q.Occasion == keep.Diverged && q.isStandby && !q.Restored && q.end > q.fork {
+		q.Ahead = pgdata.FindMismatch(g.n.Config.Postgres.DataDir, q.timeline, q.fork) == pgdata.Continues
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
+	"pgha/internal/node/keep"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgtool"
 )
@@ -162,20 +163,24 @@ func (u *Upgrader) switchVersion(state upgradeState, major int) error {
 	return nil
 }
 
-// retireNewData prepares the rollback on a node that ran the new version. Only the last primary retains the new data, unless the
-// operator discarded it. Old data that pg_upgrade linked is unusable and deleted.
+// retireNewData prepares the rollback on a node that ran the new version.
+// Old data that pg_upgrade linked is unusable and deleted.
 func (u *Upgrader) retireNewData(state upgradeState, data, old string) error {
 	if isDisabledByUpgrade(old) {
 		if err := u.removeDataDir(old); err != nil {
 			return fmt.Errorf("remove the old data that was upgraded to PostgreSQL %d: %w", state.To, err)
 		}
 	}
+	verdict := keep.Decide(keep.Facts{
+		Occasion: keep.Revert, Node: u.n.Config.Name, Discard: state.Discard,
+		Primary: state.LastPrimary, PrimaryData: u.n.World().Data[state.LastPrimary],
+	})
 	switch _, err := os.Lstat(data); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
 		return fmt.Errorf("check the data of PostgreSQL %d: %w", state.To, err)
-	case u.n.Config.Name != state.LastPrimary || state.Discard:
+	case verdict.Action == keep.Delete:
 		if err := u.removeDataDir(data); err != nil {
 			return fmt.Errorf("remove the data of PostgreSQL %d: %w", state.To, err)
 		}

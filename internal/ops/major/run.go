@@ -1,6 +1,7 @@
 package major
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
+	"pgha/internal/node/keep"
 	"pgha/internal/ops"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/patroni"
@@ -46,6 +48,11 @@ func (u *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o pr
 	o.step, err = decideStep(o.state, req)
 	if err == nil && o.step == stepRollback {
 		err = u.checkRollback(ctx, o.state, req.Discard)
+	}
+	if err == nil && o.step == stepFinish {
+		primary := cmp.Or(u.n.World().View.Leader, o.state.Node)
+		facts := keep.Facts{Occasion: keep.Cleanup, Node: o.state.RollbackNode, Primary: primary, PrimaryData: u.n.World().Data[primary]}
+		err = keep.Decide(facts).Refusal()
 	}
 	if err != nil || o.step != stepBegin {
 		return o, err

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/schedule"
 	"pgha/internal/model/clocks"
+	"pgha/internal/node/keep"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgtool"
 )
@@ -156,6 +158,11 @@ func (m *Manager) expireFormerData(ctx context.Context, watch *formerDataWatch) 
 		return nil
 	}
 	dir := filepath.Join(parent, filepath.Base(name))
+	primary := cmp.Or(m.n.World().View.Leader, m.n.Config.Name)
+	facts := keep.Facts{Occasion: keep.Cleanup, Node: dir, Primary: primary, PrimaryData: m.n.World().Data[primary]}
+	if err := keep.Decide(facts).Refusal(); err != nil {
+		return err
+	}
 	if pids, err := pgtool.Processes(dir); err != nil || len(pids) > 0 {
 		return err // the directory is in use
 	}

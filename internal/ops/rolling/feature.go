@@ -8,6 +8,8 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
 	"pgha/internal/ops"
+	"pgha/internal/ops/integrity"
+	"pgha/internal/pg/datacheck"
 )
 
 // Feature declares the work on one node at a time. local is nil on a witness. primaryTimeline returns 0 unless this node is the primary.
@@ -15,6 +17,7 @@ func Feature(n *node.Node, local *programs.Manager, runner *ops.Runner, primaryT
 	repair := repairer{listBackups: backups}
 	reinitSpec := ops.Implement(api.OpReinit, stopsPostgres, planReinit, reinit)
 	repairSpec := ops.Implement(api.OpRecoverData, stopsPostgres, repair.plan, repair.run)
+	ahead := &aheadWatch{n: n, primaryTimeline: primaryTimeline}
 	return ops.Feature{
 		Operations: []ops.Spec{
 			ops.Resumable(ops.Long(reinitSpec, reinitCommand), unfinishedCopy(n, finishReinit)),
@@ -24,6 +27,7 @@ func Feature(n *node.Node, local *programs.Manager, runner *ops.Runner, primaryT
 		},
 		Endpoints: []node.Endpoint{node.Operator.Allow("GET /v1/packages", node.Replies(n, listPackages))},
 		Tasks: func() {
+			integrity.RegisterRewindTask(n)
 			PackagesTask.Register(n,
 				func(ctx context.Context, _ node.None) (api.PackagesReport, error) { return local.Packages(ctx) })
 			UpgradePackagesTask.Register(n, func(ctx context.Context, _ node.None) (out UpgradedPackages, err error) {
@@ -34,11 +38,15 @@ func Feature(n *node.Node, local *programs.Manager, runner *ops.Runner, primaryT
 				out.Path, err = local.SetAside(ctx, in.Bytes, in.Primary)
 				return out, err
 			})
+			clearMapTask.Register(n, func(ctx context.Context, in clearMapRequest) (none node.None, err error) {
+				return none, datacheck.ClearMap(ctx, n.Config.Postgres.DataDir, in.File, in.Checksums)
+			})
 			DiscardTask.Register(n, func(ctx context.Context, in DiscardRequest) (none node.None, err error) {
 				return none, local.Discard(ctx, in.Primary)
 			})
 		},
-		DataJobs: []schedule.Job{rejoinJob(n, runner, primaryTimeline)},
+		DataJobs:   []schedule.Job{rejoinJob(n, runner, primaryTimeline), ahead.job(), integrity.RestoreHoldJob(n)},
+		DataReport: ahead.report,
 	}
 }
 

@@ -34,7 +34,11 @@ func planReinit(ctx context.Context, n *node.Node, req api.ReinitRequest) (api.P
 	if replica, _ := from.Member(req.Node); req.Discard && !replica.Streaming {
 		p.Warning += fmt.Sprintf(" %s does not stream, so its data cannot show whether %s lacks pages.", req.Node, from.Leader)
 	}
-	if state := n.World().Data[from.Leader]; state.IsDamaged() {
+	state := n.World().Data[from.Leader]
+	if doubt := askToReplace(from.Observation, state, req).Reason; doubt != "" {
+		p.Warning += " " + doubt + ": see pgha help kept-data first."
+	}
+	if state.IsDamaged() {
 		p.Warning += fmt.Sprintf(" The copy gets the damage of %s (%s), so keep the old data.", from.Leader, state.DamageText())
 	}
 	return p, nil

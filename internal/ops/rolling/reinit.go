@@ -26,17 +26,14 @@ const copyProgressInterval = 3 * time.Second
 // decideReinit returns an error if a node's data cannot be replaced.
 func decideReinit(o switchover.Observation, name string) error {
 	m, known := o.Member(name)
+	byRole := askToReplace(o, api.DataState{}, api.ReinitRequest{Node: name}).Refusal()
 	switch {
 	case !known:
 		return node.UnknownNodeError(name, switchover.Names(o.Members))
 	case m.Role == cluster.RoleWitness:
 		return cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", name)
-	case o.Leader == "":
-		return cluster.Errorf(cluster.CodeConflict, "there is no primary to copy from, and %s may have the last copy of the data: "+
-			"see pgha status", name)
-	case name == o.Leader:
-		return cluster.Errorf(cluster.CodeConflict, "%s is the primary, which the replicas copy from: "+
-			"switch over first with pgha switchover", name)
+	case byRole != nil:
+		return byRole
 	case !m.Reachable:
 		return cluster.Errorf(cluster.CodeConflict, "the daemon on %s does not answer: bring it back first", name)
 	case o.Paused:
@@ -64,7 +61,7 @@ func checkReinit(ctx context.Context, n *node.Node, req api.ReinitRequest) (swit
 	if err := decideReinit(o, req.Node); err != nil {
 		return o, err
 	}
-	if err := decideSource(o.Leader, n.World().Data[o.Leader], req); err != nil {
+	if err := askToReplace(o, n.World().Data[o.Leader], req).Refusal(); err != nil {
 		return o, err
 	}
 	return o, requireCopy(ctx, n, o.Leader, req.Node)

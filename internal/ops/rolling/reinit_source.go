@@ -2,26 +2,22 @@ package rolling
 
 import (
 	"context"
-	"slices"
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
+	"pgha/internal/node/keep"
 	"pgha/internal/ops"
 	"pgha/internal/ops/integrity"
 	"pgha/internal/ops/switchover"
-	"pgha/internal/pg/datacheck"
 )
 
-// decideSource refuses a damaged primary as the source of a copy. A primary that only lacks pages may be copied while the old data is
-// kept, because new commits need a second node. pg_basebackup would fail on any other damage.
-func decideSource(primary string, state api.DataState, req api.ReinitRequest) error {
-	failsCopy := state.Reported != "" || slices.ContainsFunc(state.Damage, func(f datacheck.Finding) bool { return !f.IsLoss() })
-	if !state.IsDamaged() || !failsCopy && !req.Discard {
-		return nil
-	}
-	return cluster.Errorf(cluster.CodeConflict, "the data on the primary %s is damaged (%s), and %s may have the only intact copy: %s",
-		primary, state.DamageText(), req.Node, api.RepairCommand)
+// askToReplace returns the verdict on the data of the requested node.
+func askToReplace(o switchover.Observation, primary api.DataState, req api.ReinitRequest) keep.Verdict {
+	m, _ := o.Member(req.Node)
+	return keep.Decide(keep.Facts{
+		Occasion: keep.Reinit, Node: req.Node, Primary: o.Leader, PrimaryData: primary, Discard: req.Discard, Ahead: m.Ahead,
+	})
 }
 
 // verifySource reads the primary's data before a replica's is deleted.
@@ -42,7 +38,7 @@ func verifySource(ctx context.Context, n *node.Node, op *ops.Run, from switchove
 	for _, data := range report.Nodes {
 		if data.Node == from.Leader && data.NotVerified == "" {
 			op.Report("%s", data.Summary())
-			return decideSource(from.Leader, data.DataState, req)
+			return askToReplace(from, data.DataState, req).Refusal()
 		}
 	}
 	return primaryChangedError(from.Leader)

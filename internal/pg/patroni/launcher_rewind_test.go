@@ -4,7 +4,7 @@ package patroni
 
 import "testing"
 
-// divergedNode runs Patroni's own rewind logic on a temporary directory. Only PostgreSQL and pg_rewind are stubs.
+// divergedNode runs Patroni's own rewind logic on a temporary directory. PostgreSQL, pg_rewind and the daemon are stubs.
 const divergedNode = `
 import os, shutil, tempfile
 from pathlib import Path
@@ -47,6 +47,7 @@ def case(name: str, sync: bool = True, keep_below: int = 0, system: str = '7', o
     damaged = bool(pgha_unfinished.pending(server.data_dir))
     print(name + ':', *['rewind'] * rewind.ran, *kept, *['stopped'] * stopped, *['damaged'] * damaged)
 
+ask_daemon = Mock(return_value=(200, ''))  # pgha 0.5.0
 case('synchronous')
 case('asynchronous', sync=False)
 case('asynchronous, no commit lost', sync=False, state=(False, 2, 500))
@@ -61,6 +62,11 @@ case('failed, full disk', outcome='failed', free=0)
 case('failed, restored', outcome='failed', reason='at restore point "x"')
 case('restored to before a promotion', later=([3, 300, 'before 2021-01-01'],))
 case('interrupted', outcome='interrupted')
+
+for answer in ((200, 'rewind'), (200, 'aside why'), (200, 'delete'), (200, 'unknown'), (409, 'why'), (503, 'why')):
+    ask_daemon = Mock(return_value=answer)
+    case('%d %s' % answer, sync=False, keep_below=12, reason='before 2021-01-01')
+print(ask_daemon.call_args[0][1].decode())
 `
 
 func TestLauncherKeepsDivergedData(t *testing.T) {
@@ -78,6 +84,9 @@ func TestLauncherKeepsDivergedData(t *testing.T) {
 		"\nfailed, full disk: rewind data stopped\n",
 		"\nfailed, restored: rewind\n",
 		"\nrestored to before a promotion:\n",
+		"\n200 rewind: rewind data\n", "\n200 aside why: data.aside\n", "\n200 delete:\n",
+		"\n200 unknown: data\n", "\n409 why: data\n", "\n503 why: data\n",
+		"\n/v1/rewind?occasion=diverged&timeline=2&fork=500&end=900&standby=1&restored=1&asynchronous=1&forced=1\n",
 		"\ninterrupted: rewind data damaged\n")
 }
 
@@ -208,21 +217,4 @@ for step in (lambda: pgha_timeline.reserve(wal, 1, 6), lambda: pgha_timeline.rel
 
 func TestLauncherSkipsTimelines(t *testing.T) {
 	runLauncherScript(t, skippedTimelines, "\n[5, 4, 3, 2]\n[3, 2]\n")
-}
-
-const rolledBackAfterFailover = `
-from unittest.mock import Mock
-from patroni import postgresql, ha
-ha.Ha._handle_crash_recovery = lambda self: 'crash recovery'
-launcher.keep_rolled_back_wal()
-launcher.ask_daemon = lambda server, path: (200, '2 900')
-node = Mock()
-node.cluster.history.lines, node.state_handler.pg_control_timeline = [[1, 500, '']], lambda: 1
-for end in (400, 600):
-    launcher.crashed_before = lambda server, timeline, lsn: timeline == 1 and end < lsn
-    print(end, ha.Ha._handle_crash_recovery(node) or 'standby')
-`
-
-func TestLauncherKeepsRolledBackWALAfterFailover(t *testing.T) {
-	runLauncherScript(t, rolledBackAfterFailover, "\n400 standby\n", "\n600 crash recovery\n")
 }

@@ -29,6 +29,7 @@ pgha_walsender.install()
 UNWRITTEN = 'pg_wal/0000000200000000000000C8'
 ODD_NAME = 'it\'s "$1\\'
 sessions = []
+ask_daemon = Mock(return_value=(200, ''))  # this script takes the place of the launcher
 with socket.create_server(('127.0.0.1', 0)) as probe:
     PORTS = {'data': 5432, 'new': probe.getsockname()[1]}
 

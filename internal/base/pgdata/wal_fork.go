@@ -1,0 +1,105 @@
+package pgdata
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"pgha/internal/base/stall"
+)
+
+// Truncations has the least number of pages to which each relation was truncated, by [RelationKey].
+type Truncations map[string]int64
+
+// RelationKey identifies a relation's files. The database of a shared catalog is 0.
+func RelationKey(database, filenode uint32) string { return fmt.Sprintf("%d/%d", database, filenode) }
+
+// FindTruncations reads the WAL from the record at start up to end.
+func FindTruncations(ctx context.Context, dir string, start, end uint64) (Truncations, error) {
+	r, err := openFollowedWAL(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer r.close()
+	found := Truncations{}
+	err = r.seek(start)
+	for segment := r.segment; err == nil && r.position < end; {
+		err = r.readRecord()
+		if key, pages, ok := r.record.truncation(); ok && err == nil {
+			if least, known := found[key]; !known || pages < least {
+				found[key] = pages
+			}
+		}
+		if err == nil && r.segment != segment {
+			segment = r.segment
+			stall.Advance(ctx)
+			err = ctx.Err()
+		}
+	}
+	if r.position < end { // a flush position can lie inside a record
+		return nil, fmt.Errorf("read the WAL since %s: %w", formatLSN(start), err)
+	}
+	return found, nil
+}
+
+// truncation decodes xl_smgr_truncate of storage_xlog.h, unless it affects only the maps.
+func (r *walRecord) truncation() (key string, pages int64, ok bool) {
+	const (
+		storageResource, truncate, mainForkFlag = 2, 0x20, 1
+		databaseAt, filenodeAt, flagsAt         = 8, 12, 16
+	)
+	if r[17] != storageResource || r[16]&0xF0 != truncate {
+		return "", 0, false
+	}
+	field := func(offset int) uint32 { return binary.NativeEndian.Uint32(r.mainData()[offset:]) }
+	return RelationKey(field(databaseAt), field(filenodeAt)), int64(field(0)), field(flagsAt)&mainForkFlag != 0
+}
+
+// Mismatch says how a data directory's WAL differs from other WAL of the same timeline. That happens if a crash recovery ends too
+// early: the server then skips to the next segment, and writes a shutdown checkpoint over positions that it had used before.
+type Mismatch int
+
+// The values of [Mismatch].
+const (
+	NoMismatch Mismatch = iota // also if the WAL cannot be read
+	EndedEarly                 // this WAL was closed before the position
+	Continues                  // this WAL has an ordinary record across the position
+)
+
+// FindMismatch takes a position at which a record of the other WAL ends. It reads about one segment.
+func FindMismatch(dir string, timeline int, lsn uint64) Mismatch {
+	r, err := openFollowedWAL(dir)
+	if err != nil {
+		return NoMismatch
+	}
+	defer r.close()
+	hasPosition := func(span timelineSpan) bool { return span.id == timeline && span.begin < lsn && lsn <= span.end }
+	if r.segmentSize == 0 || !slices.ContainsFunc(r.history, hasPosition) {
+		return NoMismatch
+	}
+	r.position = lsn - 1
+	err = r.skipToSegment(r.position / r.segmentSize)
+	for err == nil && r.position < lsn {
+		err = r.readRecord()
+	}
+	switch {
+	case err != nil, r.position == lsn, r.previous >= lsn:
+		return NoMismatch
+	case r.previous != 0 && (r.record.is(xlogSwitch) || r.record.is(xlogCheckpointShutdown)):
+		return EndedEarly
+	}
+	return Continues
+}
+
+func openFollowedWAL(dir string) (*walReader, error) {
+	points, err := readRecoveryPoints(dir)
+	if err != nil {
+		return nil, err
+	}
+	history, err := readFollowedHistory(dir, points)
+	if err != nil {
+		return nil, err
+	}
+	return &walReader{dir: dir, history: history, segmentSize: points.segmentSize}, nil
+}

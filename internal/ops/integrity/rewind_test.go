@@ -1,0 +1,26 @@
+package integrity
+
+import (
+	"net/url"
+	"reflect"
+	"testing"
+
+	"pgha/internal/node/keep"
+	"pgha/tests/must"
+)
+
+// TestLauncherKeepsDivergedData checks that the launcher sends these names.
+func TestParseQuestion(t *testing.T) {
+	for text, want := range map[string]launcherQuestion{
+		"":                                {Facts: keep.Facts{Occasion: keep.Diverged}},
+		"occasion=cleanup&other_source=1": {Facts: keep.Facts{Occasion: keep.Cleanup, OtherSource: true}},
+		"timeline=2&fork=5&end=9&standby=1&asynchronous=1&forced=1&restored=1&hole=1&no_commits=1": {
+			keep.Facts{Occasion: keep.Diverged, Async: true, Forced: true, Restored: true, WALHole: true, NoCommits: true}, 2, 5, 9, true},
+	} {
+		query, err := url.ParseQuery(text)
+		must.Succeed(t, err)
+		if got := parseQuestion(query); !reflect.DeepEqual(got, want) {
+			t.Errorf("%q: got %+v", text, got)
+		}
+	}
+}

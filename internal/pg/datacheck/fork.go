@@ -1,0 +1,106 @@
+package datacheck
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"pgha/internal/base/pgdata"
+)
+
+// Diverged compares the files of a stopped node with those of the primary, which has all WAL up to the fork.
+type Diverged struct {
+	DataDir string
+	Major   int
+	Fork    uint64
+	Primary Copy
+}
+
+// FindShorter returns the ends of files that the primary lacks, and in which this node has a page from before the fork.
+// It needs no session. Most are the result of ordinary statements: see [Diverged.Confirm].
+func (d Diverged) FindShorter(ctx context.Context) (shorter []Finding, err error) {
+	local := Copy{Name: "this node", Probe: func(ctx context.Context, req ProbeRequest) ([]Contents, error) {
+		return Probe(ctx, d.DataDir, req)
+	}}
+	files, err := d.listLoggedFiles()
+	if err != nil {
+		return nil, err
+	}
+	ours, err := local.probe(ctx, ProbeRequest{Ranges: files})
+	if err != nil {
+		return nil, err
+	}
+	theirs, err := d.Primary.probe(ctx, ProbeRequest{Ranges: files})
+	if err != nil {
+		return nil, err
+	}
+	isDeleted := map[string]bool{}
+	for i, tail := range files {
+		tail.From, tail.To = max(theirs[i].Size, 0), ours[i].Size
+		if tail.From < tail.To {
+			shorter = append(shorter, Finding{Node: d.Primary.Name, Fault: MissingPages, Range: tail, Horizon: d.Fork})
+			isDeleted[tail.File] = theirs[i].Size == noFile
+		}
+	}
+	shorter, _, err = local.partition(ctx, ProbeRequest{Horizon: d.Fork}, shorter)
+	for i, loss := range shorter {
+		if f, _ := parseRelationFile(loss.File); isDeleted[loss.File] && f.segment == 0 {
+			shorter[i].Fault = MissingFile
+		}
+	}
+	return shorter, err
+}
+
+// listLoggedFiles returns the segments of all main forks, except those of unlogged relations.
+func (d Diverged) listLoggedFiles() (files []Range, err error) {
+	prefix := fmt.Sprintf("PG_%d_", d.Major)
+	tablespaceDir := prefix
+	err = forEachOID(d.DataDir, "pg_tblspc", func(link string) error {
+		return forEachEntry(d.DataDir, link, func(name string) error {
+			if strings.HasPrefix(path.Base(name), prefix) {
+				tablespaceDir = path.Base(name)
+			}
+			return nil
+		})
+	})
+	if err != nil {
+		return nil, err
+	}
+	isUnlogged := map[string]bool{}
+	err = walkRelationFiles(d.DataDir, tablespaceDir, func(f relationFile) error {
+		switch suffix := strings.TrimPrefix(f.path, f.relationPath); {
+		case suffix == "_init":
+			isUnlogged[f.relationPath] = true
+		case f.filenode != 0 && !strings.HasPrefix(suffix, "_"):
+			files = append(files, Range{File: f.path})
+		}
+		return nil
+	})
+	return slices.DeleteFunc(files, func(r Range) bool { return isUnlogged[strings.TrimSuffix(r.File, path.Ext(r.File))] }), err
+}
+
+// Confirm returns those results of [Diverged.FindShorter] that are damage. The primary's catalogs explain dropped and rewritten
+// relations. Only for the rest it calls readWAL, which returns the primary's truncations since the fork.
+// PostgreSQL changes both before it shortens a file, so concurrent statements cause no finding.
+func (d Diverged) Confirm(ctx context.Context, shorter []Finding, readWAL func() (pgdata.Truncations, error)) ([]Finding, error) {
+	losses, err := keepReplicated(ctx, shorter, d.Primary)
+	// A database that allows no connections cannot say what it has dropped.
+	losses = slices.DeleteFunc(losses, func(f Finding) bool { return f.Name == "" })
+	if err != nil || len(losses) == 0 {
+		return nil, err
+	}
+	truncations, err := readWAL()
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(losses, func(f Finding) bool { return decideExplained(f, truncations) }), nil
+}
+
+// decideExplained reports whether a truncation has removed all pages that a file lacks.
+func decideExplained(loss Finding, truncations pgdata.Truncations) bool {
+	f, _ := parseRelationFile(loss.File)
+	pages, isTruncated := truncations[pgdata.RelationKey(f.database, f.filenode)]
+	return isTruncated && pages <= int64(f.segment)*pagesPerSegment+loss.From
+}
