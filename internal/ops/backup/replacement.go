@@ -22,7 +22,7 @@ func decideSourceIntact(w node.World, name string) bool {
 }
 
 // replacement schedules one full backup after a repository's newest backup has become suspect. If that one is suspect too, more would
-// not help.
+// not help until the evidence changes.
 type replacement struct {
 	usefulSince time.Time
 	taken       bool

@@ -157,6 +157,7 @@ func (m *Manager) scanIfDue(ctx context.Context, rs *repoState, v storedSettings
 	}
 	if evidence := integrity.BackupEvidence(m.n.World()); !slices.Equal(evidence, rs.evidence) {
 		rs.evidence, rs.lastScan, rs.lastAttempt = evidence, time.Time{}, time.Time{}
+		rs.replacement.taken = false // a backup of intact data adds no evidence, so this cannot loop
 	}
 	if time.Since(rs.lastScan) >= wait || v != rs.settings {
 		rs.settings, rs.lastScan = v, time.Now()
