@@ -311,7 +311,7 @@ func printBackupList(w io.Writer, list []api.Backup) error {
 			needs += "  (SUSPECT: " + b.Suspect + ")"
 		}
 		if b.DamagedWAL != "" {
-			needs += "  (a replay stops at the damaged WAL file " + b.DamagedWAL + ")"
+			needs += "  (the WAL file " + b.DamagedWAL + " is damaged in this repository)"
 		}
 		if nodeColumn != "" {
 			fmt.Fprint(t, b.Node+"\t")
