@@ -5,6 +5,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any
 
+from pgha_diverged import CHECKPOINT_BYTES, format_lsn
 from pgha_durable import fsync
 
 logger = logging.getLogger(__name__)
@@ -41,22 +42,26 @@ def promotion_point(server: Any, timeline: int) -> int:
     return int(lines[-1][1]) if lines else 0
 
 
-def is_readable(server: Any, timeline: int, start: int, end: int) -> bool:
+def segment_name(timeline: int, lsn: int, segment_bytes: int) -> str:
+    return '%08X%08X%08X' % (timeline, lsn >> 32, lsn % (1 << 32) // segment_bytes)
+
+
+def is_readable(server: Any, timeline: int, start: int, end: int, segment_bytes: int) -> bool:
     if end % PAGE_BYTES <= LONG_HEADER_BYTES:  # pg_waldump fails if it is to end before the first record of a page
         end -= end % PAGE_BYTES
-    if end <= start:
+    if end <= start or end % PAGE_BYTES == 0 and end - start <= CHECKPOINT_BYTES:  # or within the first record that it reads
         return True
-    first, last = ('%X/%X' % divmod(position, 1 << 32) for position in (start, end))
-    command = [server.pgcommand('pg_waldump'), '-q', '-p', server.wal_dir, '-t', str(timeline), '-s', first, '-e', last]
-    return bool(server.cancellable.call(command) == 0)
+    command = [server.pgcommand('pg_waldump'), '-q', '-p', server.wal_dir, '-s', format_lsn(start), '-e', format_lsn(end)]
+    # Without names, pg_waldump takes the segment size from any file, and fails on a preallocated one.
+    segments = [segment_name(timeline, lsn, segment_bytes) for lsn in (start, end - 1)]
+    return bool(server.cancellable.call(command + segments) == 0)
 
 
 def is_written(server: Any, timeline: int, page: int, segment_bytes: int) -> bool:
     """Whether a page has its own address, unlike an empty or a recycled one."""
-    name = '%08X%08X%08X' % (timeline, page >> 32, page % (1 << 32) // segment_bytes)
     address = struct.pack('=Q', page)
     try:
-        with open(Path(server.wal_dir, name), 'rb') as segment:
+        with open(Path(server.wal_dir, segment_name(timeline, page, segment_bytes)), 'rb') as segment:
             segment.seek(page % segment_bytes + ADDRESS_OFFSET)
             return segment.read(len(address)) == address
     except OSError:
@@ -71,7 +76,7 @@ def continues_after_gap(server: Any, timeline: int, start: int, end: int, segmen
     last_page = (end - 1) // PAGE_BYTES * PAGE_BYTES
     if end % segment_bytes == 0:  # a switched segment ends with zeros
         last_page = end - segment_bytes
-    return is_written(server, timeline, last_page, segment_bytes) and not is_readable(server, timeline, start, last_page)
+    return is_written(server, timeline, last_page, segment_bytes) and not is_readable(server, timeline, start, last_page, segment_bytes)
 
 
 def recovery_reaches(server: Any, timeline: int, lsn: int) -> bool:
@@ -84,9 +89,9 @@ def recovery_reaches(server: Any, timeline: int, lsn: int) -> bool:
     if timeline > own_timeline:  # no checkpoint has followed the promotion
         start = promotion_point(server, timeline)
     end = max(lsn, parse_lsn(control['Latest checkpoint location']))
-    if not 0 < start < lsn or is_readable(server, timeline, start, end):
-        return True
     segment_bytes = int(control['Bytes per WAL segment'])
+    if not 0 < start < lsn or is_readable(server, timeline, start, end, segment_bytes):
+        return True
     if continues_after_gap(server, timeline, start, end, segment_bytes) and not server.cancellable.is_cancelled:
         logger.error('pgha: the WAL is damaged before its end; check the disk')
         hole_marker(server).touch()

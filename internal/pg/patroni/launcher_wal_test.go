@@ -33,6 +33,8 @@ def judge(name, sectors):
     server = Mock(data_dir=tempfile.mkdtemp(dir=sys.argv[1]), cancellable=CancellableSubprocess(), controldata=lambda: control,
                   pgcommand=lambda program: bin_dir + '/' + program, pg_control_timeline=lambda: 1)
     server.wal_dir = shutil.copytree(data_dir + '/pg_wal', server.data_dir + '/pg_wal')
+    for number in range(100, 150):  # preallocated segments
+        Path(server.wal_dir, '00000001%016X' % number).write_bytes(bytes(8192))
     for lsn in sectors:
         path = Path(server.wal_dir, '00000001%016X' % (lsn >> 20))
         if path.exists():
