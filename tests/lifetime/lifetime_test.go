@@ -106,6 +106,22 @@ func (r *run) execute(t *testing.T, p plan, probes int) {
 			return
 		}
 	}
+	r.checkNoFalseAlarm(t)
+}
+
+// checkNoFalseAlarm relies on the test's disks being healthy.
+func (r *run) checkNoFalseAlarm(t *testing.T) {
+	r.pgha(t, "n1", "doctor", "--data")
+	said := r.pgha(t, "n1", "events") + r.pgha(t, "n1", "backup", "list")
+	for _, alarm := range []string{"data is damaged", "suspect"} {
+		if strings.Contains(strings.ToLower(said), alarm) {
+			t.Errorf("pgha says %q:\n%s", alarm, said)
+		}
+	}
+	// A forced site move loses commits, which are rightly kept.
+	if kept := r.AwaitHealthy(t).Conditions.With(api.CodeDataKept); len(kept) > 0 && r.Host(remoteHost) == nil {
+		t.Errorf("a needless copy is kept: %v", kept)
+	}
 }
 
 func (r *run) createCluster(t *testing.T, localBackups bool) {

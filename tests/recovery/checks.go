@@ -49,16 +49,7 @@ func (tr *trial) checkBackups(t *testing.T) {
 		return
 	}
 	logf(t, "checking the backups")
-	clustertest.Must(t, testbed.Until(limit(t), "a backup", func() error {
-		_, err := tr.Pgha(limit(t), "n1", "backup", "now")
-		if err != nil && !strings.Contains(err.Error(), "a backup is already running") { // pgha takes one after a recovery
-			return testbed.Permanent(err)
-		}
-		return err
-	}))
-	tr.AwaitStatus(t, "n1", "a usable backup", func(s api.Status) bool {
-		return s.Backups != nil && s.Backups.Last != nil && s.At.After(s.Backups.Last.RestorableFrom())
-	})
+	tr.backUp(t)
 	id := tr.NextID()
 	want := tr.Query(t, "n1", fmt.Sprintf("INSERT INTO t VALUES (%d); %s", id, checksumSQL))
 	point := fmt.Sprintf("row%d", id)
@@ -67,6 +58,19 @@ func (tr *trial) checkBackups(t *testing.T) {
 	clustertest.Decode(t, tr.MustRun(t, "n1", "restore", "--beside", "--json", "--to", "point:"+point), &restored)
 	tr.CheckData(t, safety.WrongRestoredData, restored.Node, checksumSQL, want, "--beside")
 	tr.MustRun(t, "n1", "restore", "drop", "--yes")
+}
+
+func (tr *trial) backUp(t *testing.T, flags ...string) {
+	clustertest.Must(t, testbed.Until(limit(t), "a backup", func() error {
+		_, err := tr.Pgha(limit(t), "n1", append([]string{"backup", "now"}, flags...)...)
+		if err != nil && !strings.Contains(err.Error(), "a backup is already running") { // pgha takes one after a recovery
+			return testbed.Permanent(err)
+		}
+		return err
+	}))
+	tr.AwaitStatus(t, "n1", "a usable backup", func(s api.Status) bool {
+		return s.Backups != nil && s.Backups.Last != nil && s.At.After(s.Backups.Last.RestorableFrom())
+	})
 }
 
 // commandsUntilWrite counts the commands that began before the first commit after the faults.

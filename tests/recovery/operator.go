@@ -118,6 +118,8 @@ func (tr *trial) isPossible(step api.NextStep) bool {
 	switch step.Action {
 	case api.StepRun, api.StepWait, api.StepProvideData:
 		return true
+	case api.StepChooseBackup:
+		return tr.chooseBackup != nil
 	case api.StepAskNode:
 		return tr.isRunning(step.Node)
 	case api.StepStartHost:

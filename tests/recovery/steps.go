@@ -33,6 +33,8 @@ func (tr *trial) take(t *testing.T, step api.NextStep) {
 	case step.Action == api.StepMountDisk:
 		tr.shell(t, h, mountDisk)
 		h.isUnmounted = false
+	case step.Action == api.StepChooseBackup:
+		tr.chooseBackup(t, step)
 	case step.Action == api.StepReachRepository:
 		tr.reachRepository(t)
 	case step.Action == api.StepProvideHost && step.Node == "":

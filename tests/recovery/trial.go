@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"pgha/api"
 	"pgha/tests/clustertest"
 	"pgha/tests/testbed"
 )
@@ -31,6 +32,8 @@ type trial struct {
 	random *rand.Rand
 	hosts  []*host // in the order of State.faults
 	writer *testbed.Writer
+	// chooseBackup, if set, takes the step that needs knowledge of the tables.
+	chooseBackup func(*testing.T, api.NextStep)
 
 	commands  []time.Time // the start of each of the operator's pgha commands
 	announced bool        // a step that was taken has announced a loss
