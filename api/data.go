@@ -29,7 +29,7 @@ type DataState struct {
 	// Reported is damage that PostgreSQL or a backup has met. The next verification replaces it with Damage.
 	Reported string              `json:"reported,omitempty"`
 	Damage   []datacheck.Finding `json:"damage,omitempty"`
-	// MayLackMore means that Damage once was too long to list, and that no second copy has been compared since.
+	// MayLackMore means that the node has lacked rows, and has not been compared with all other data nodes since.
 	MayLackMore bool `json:"may_lack_more,omitempty"`
 	// ChecksumFailures is PostgreSQL's count at the last verification.
 	ChecksumFailures int64 `json:"checksum_failures,omitempty"`

@@ -27,8 +27,11 @@ var layers = []layer{
 		"internal/ops/integrity", "internal/ops/restore/locate",
 	}},
 	{
-		dirs:   []string{"internal/node"},
-		shared: []string{"internal/node/install", "internal/node", "internal/node/programs", "internal/node/selffence", "internal/node/nextstep"},
+		dirs: []string{"internal/node"},
+		shared: []string{
+			"internal/node/keep", "internal/node/install", "internal/node", "internal/node/programs", "internal/node/selffence",
+			"internal/node/nextstep",
+		},
 	},
 	{dirs: []string{"internal/ui", "internal/lab"}, shared: []string{"internal/lab/netlab"}},
 	{dirs: []string{"api"}},

@@ -51,6 +51,11 @@ var guards = map[string]guard{
 	"task scan-data .share":       {"integrity.exclusionReason", "Version"},
 	"task scan-data .spread":      {"integrity.exclusionReason", "Version"},
 
+	"task compare-data":     {"integrity.exclusionReason", "Version"},
+	"task find-truncated":   {"integrity.exclusionReason", "Version"},
+	"task find-truncations": {"integrity.findLosses", "CodeBadRequest"},
+	"task clear-map":        {"rolling.evaluate", "RequireOneVersion"},
+
 	"task list-claims":    {"backup.presumeClaims", "CodeBadRequest"},
 	"task find-obstacles": {"node.RequireReady", "Err"},
 	"task give-up-claim":  {"backup.withoutRead", "presumed"},
