@@ -57,6 +57,7 @@ func (r *testRig) mergeLostRows(t *testing.T) {
 	r.MustRun(t, damaged, "recover", "data", "--yes")
 
 	r.requireLeader(t, damaged)
+	r.MustRun(t, damaged, "doctor", "--data")
 	const differences = "SELECT count(*) FROM ((TABLE cold EXCEPT ALL TABLE twin) UNION ALL (TABLE twin EXCEPT ALL TABLE cold)) d"
 	for _, host := range []string{former, damaged} {
 		r.RelationFile(t, host, "cold") // waits for the replay

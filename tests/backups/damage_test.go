@@ -128,5 +128,6 @@ func (r *testRig) failOverToDamage(t *testing.T, primary, replica string) {
 	r.Query(t, replica, "TRUNCATE cold; "+coldInsert)
 	r.MustRun(t, replica, "recover", "data", "--yes")
 	r.requireLeader(t, replica)
+	r.MustRun(t, replica, "doctor", "--data")
 	r.removeKeptData(t, primary)
 }

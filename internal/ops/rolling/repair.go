@@ -115,6 +115,7 @@ func (r repairer) run(ctx context.Context, n *node.Node, op *ops.Run, req api.Re
 	repair, primary, err := r.evaluate(ctx, n, unverified)
 	switch isEmpty := len(repair.Reindex)+len(repair.Maps)+len(repair.Copy) == 0; {
 	case errors.Is(err, errNoIntactCopy):
+		archiveForRestore(ctx, n, op, primary)
 		return api.Repair{}, cluster.Errorf(cluster.CodeConflict, "nothing was changed, because %s", err)
 	case err != nil:
 		return api.Repair{}, err

@@ -108,7 +108,8 @@ func decideEarlierTarget(o switchover.Observation, history []patroni.HistoryEntr
 // sharesDamage reports whether the primary may have received its damage from another member.
 func sharesDamage(primary switchover.Member, members []switchover.Member) bool {
 	isShared := func(f datacheck.Finding) bool {
-		return spreadsThroughWAL(f) && slices.ContainsFunc(primary.Data.Damage, func(own datacheck.Finding) bool { return own.File == f.File })
+		isSameFile := func(own datacheck.Finding) bool { return own.File == f.File }
+		return spreadsThroughWAL(f) && slices.ContainsFunc(primary.Data.Damage, isSameFile)
 	}
 	return slices.ContainsFunc(members, func(m switchover.Member) bool {
 		return m.Name != primary.Name && slices.ContainsFunc(m.Data.Damage, isShared)
@@ -126,7 +127,8 @@ func restoreCommands(damage []datacheck.Finding, earlier earlierTarget) []string
 	if needsWhole || len(latest) == 0 || len(latest) > maxTables {
 		return clusterCommands(len(spreading) > 0, earlier)
 	}
-	lines := append([]string{"Stop the writes to these tables. This then restores them beside the live ones, and discards no write:"}, latest...)
+	lines := []string{"Stop the writes to these tables. This then restores them beside the live ones, and discards no write:"}
+	lines = append(lines, latest...)
 	if len(spreading) == 0 {
 		return lines
 	}
