@@ -58,7 +58,7 @@ var postgresChecks = []Check{
 	{
 		ID: "replication", Group: "PostgreSQL", Subject: "that every replica streams and keeps up",
 		needs: []string{srcPostgres}, dataOnly: true,
-		causes: []string{checkMembers, checkPostgres, checkProcesses, checkNetwork, "timelines"},
+		causes: []string{checkMembers, checkPostgres, checkProcesses, checkNetwork, "timelines", "data"},
 		Impact: "A lagging replica loses commits when it is promoted, or is not eligible for promotion.",
 		Remedy: "pgha logs postgres on the replica shows why it does not stream. If the WAL that it needs was deleted, rebuild it: " +
 			"pgha reinit NODE.",
@@ -139,7 +139,7 @@ var postgresChecks = []Check{
 		ID: "data", Group: "PostgreSQL", Subject: "that no node is known to have damaged or missing pages",
 		Impact:  "Queries on that node fail or miss rows. A failover to it still happens.",
 		Remedy:  damageRemedy,
-		cluster: fromStatus(api.CodeDataDamaged),
+		cluster: fromStatus(api.CodeDataDamaged, api.CodeCommitsLost),
 	},
 	{
 		ID: "checksums", Group: "PostgreSQL", Subject: "page checksum failures", needs: []string{srcPostgres}, dataOnly: true,
