@@ -41,7 +41,7 @@ func (r *testRig) findDamageAfterBoot(t *testing.T, primary, replica string) {
 }
 
 func (r *testRig) findSharedTruncation(t *testing.T, primary, replica string) {
-	r.Query(t, primary, "CREATE TABLE short AS TABLE cold")
+	r.Query(t, primary, "CREATE TABLE short AS TABLE cold; ALTER TABLE short ADD PRIMARY KEY (id)")
 	r.Query(t, primary, "VACUUM (FREEZE, ANALYZE) short")
 	for _, host := range []string{primary, replica} {
 		clustertest.Must(t, os.Truncate(r.RelationFile(t, host, "short"), 3*8192))

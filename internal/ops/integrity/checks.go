@@ -12,7 +12,7 @@ import (
 // neverChecked is part of every verdict.
 var neverChecked = []string{
 	"outdated pages with a correct checksum",
-	"zeroed pages that all nodes share",
+	"pages that all nodes lack, unless an index or a map shows that a table is too short",
 	"whether indexes match their tables",
 	"the WAL and pg_multixact",
 }

@@ -91,7 +91,8 @@ func compareFiles(ctx context.Context, n *node.Node) (isComplete bool, _ error) 
 		return false, stall.Explain(ctx, err)
 	}
 	n.Log.Info("compared the nodes' files", "nodes", v.names(), "damaged_nodes", len(found))
-	if len(found) > 0 {
+	isDoubted := func(p *participant) bool { return p.before.MayLackMore }
+	if len(found) > 0 || slices.ContainsFunc(v.participants, isDoubted) {
 		_, err = v.store(ctx, found)
 	}
 	return err == nil, err

@@ -56,6 +56,8 @@ type outcome struct {
 	before   api.DataState // at that time
 	server   datacheck.Server
 	compared bool
+	// lacksNode means that another data node did not take part. It may have the rows that this one has lost.
+	lacksNode bool
 	// sizesOnly means that its pages were not read. byBackup means that a backup has read them instead.
 	sizesOnly, byBackup bool
 	damage              []datacheck.Finding
@@ -64,6 +66,7 @@ type outcome struct {
 // decideState returns a node's state after a verification. Only one that has read the node since its damage became known can end it.
 func decideState(state api.DataState, o outcome) api.DataState {
 	state.Intact = age.Credible(state.Intact, o.started) // a future date would vouch for backups that were taken since
+	coversAll := o.compared && !o.lacksNode
 	learnedMore := state.Reported != o.before.Reported || !fsx.SameJSON(state.Damage, o.before.Damage)
 	if o.sizesOnly && !o.byBackup || learnedMore && state.IsDamaged() {
 		all := datacheck.Findings{}
@@ -74,13 +77,14 @@ func decideState(state api.DataState, o outcome) api.DataState {
 		if !o.sizesOnly && len(o.damage) > 0 {
 			state.Reported = ""
 		}
+		state.MayLackMore = state.MayLackMore && !coversAll
 		return state
 	}
 	next := api.DataState{
 		Verified: o.started, Intact: state.Intact, BackupRead: state.BackupRead, Damage: o.damage,
 		NoChecksums: !o.server.Checksums, NotCompared: !o.compared, ChecksumFailures: o.server.ChecksumFailures,
 	}
-	next.MayLackMore = !o.compared && (keep.LacksRows(state) || state.MayLackMore)
+	next.MayLackMore = !coversAll && (keep.LacksRows(state) || state.MayLackMore)
 	switch {
 	case o.byBackup:
 		next.Skipped = state.Skipped + 1

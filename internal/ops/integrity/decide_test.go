@@ -80,6 +80,13 @@ func TestOnlyComparisonEndsDoubt(t *testing.T) {
 			t.Errorf("compared %v: got %+v", compared, got)
 		}
 	}
+	doubted := api.DataState{MayLackMore: true}
+	for _, o := range []outcome{{}, {lacksNode: true}, {sizesOnly: true}, {sizesOnly: true, lacksNode: true}} {
+		o.compared = true
+		if got := decideState(doubted, o); got.MayLackMore != o.lacksNode {
+			t.Errorf("%+v: got %+v", o, got)
+		}
+	}
 }
 
 func TestRecordsEndWithTheirFiles(t *testing.T) {

@@ -172,6 +172,7 @@ func (v *verification) run(ctx context.Context, steps ops.Steps) (api.DataReport
 func (v *verification) store(ctx context.Context, found datacheck.Findings) (api.DataReport, error) {
 	for _, p := range v.participants {
 		p.damage, p.compared = found[p.member.Name], len(v.participants) > 1
+		p.lacksNode = len(v.participants) < len(v.n.DataNodes())
 		p.started = v.earliestStart(p.started)
 	}
 	stored, err := update(ctx, v.n, func(all states) {
