@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"pgha/api"
@@ -105,15 +106,15 @@ func (r *testRig) findTruncationAlone(t *testing.T, primary, replica string) {
 }
 
 func (r *testRig) repairMaps(t *testing.T, primary, replica string) {
-	clustertest.AwaitTrue(t, "a visibility map", func() bool {
-		r.Query(t, primary, "VACUUM cold")
-		return r.Query(t, primary, "SELECT pg_relation_size('cold', 'vm') > 0") == "t"
-	})
 	const vacuums = "SELECT pg_stat_get_vacuum_count('cold'::regclass)"
 	vacuumed := r.Query(t, primary, vacuums)
 	for _, file := range []string{r.RelationFile(t, primary, "cold"), r.RelationFile(t, replica, "cold")} {
-		clustertest.Must(t, os.WriteFile(file+"_fsm", bytes.Repeat([]byte{0xff}, 3*8192), 0))
-		clustertest.Must(t, os.WriteFile(file+"_vm", bytes.Repeat([]byte{0xff}, 8192), 0))
+		var table syscall.Stat_t
+		clustertest.Must(t, syscall.Stat(file, &table))
+		for name, pages := range map[string]int{file + "_fsm": 3, file + "_vm": 1} { // a replica may have no such file yet
+			clustertest.Must(t, os.WriteFile(name, bytes.Repeat([]byte{0xff}, pages*8192), 0o600))
+			clustertest.Must(t, os.Chown(name, int(table.Uid), int(table.Gid)))
+		}
 	}
 	r.MustFail(t, primary, []string{"doctor", "--data"}, primary+": DAMAGED", replica+": DAMAGED")
 	const start = "SELECT pg_postmaster_start_time()"
