@@ -67,8 +67,7 @@ func memberStatus(
 		s.Astray, s.SystemID, s.Replays = r.Postgres.Astray, r.Postgres.SystemID, r.Postgres.Replays(m.Name)
 		s.NotStreaming, s.Unseen, s.Silent = r.Postgres.NotStreaming, r.Unseen, r.Silent
 		s.Ahead = slices.Contains(reports[leader].ReplicasAhead, m.Name)
-		s.Work = r.Postgres.Work
-		s.StreamError = r.Postgres.StreamError
+		s.Work, s.StreamError = r.Postgres.Work, r.Postgres.StreamError
 		s.Usage, s.Claims = r.Postgres.Usage, r.Claims
 		s.ReplayStalledSeconds = r.Postgres.Evidence.ReplayStalled()
 		s.LacksCommits = leader == "" && r.Gate != nil && r.Gate.Behind
