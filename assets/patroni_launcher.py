@@ -567,6 +567,8 @@ def check_wal(server: Any) -> tuple:
 def keep_rolled_back_wal() -> None:
     """Starts a primary whose WAL is rolled back or damaged as a standby, which writes no WAL. Crash recovery
     would skip to the next WAL segment, and the node would then seem to have the missing commits."""
+    if runs_without('pgha_wal'):
+        return
     import pgha_wal
     from patroni import ha
     from patroni.postgresql import Postgresql
@@ -1057,13 +1059,17 @@ def require_fit(owner: Any, name: str, replacement: Any) -> None:
         raise TypeError('%s.%s has other parameters' % (owner.__name__, name)) from None
 
 
+def runs_without(module: str) -> bool:
+    """Other programs may run assets.PatroniLauncher as a single file. Under pgha a missing module is an error."""
+    return 'PGHA_LAUNCHER' not in os.environ and not importlib.util.find_spec(module)
+
+
 def apply_patch(patch: Patch) -> None:
     """Applies all of a patch, or raises an error and leaves Patroni as it was."""
     install = patch.install
     if isinstance(install, str):
         module, function = install.split('.')
-        # Other programs may run assets.PatroniLauncher as a single file. Under pgha a missing module is an error.
-        if 'PGHA_LAUNCHER' not in os.environ and not importlib.util.find_spec(module):
+        if runs_without(module):
             return
         install = getattr(importlib.import_module(module), function)
     before = patroni_attributes()
