@@ -1,12 +1,11 @@
 """Proves from the WAL that a diverged node has no commit that the primary lacks. Whatever cannot be read proves nothing."""
 import os
 import subprocess
-from importlib import import_module
 from pathlib import Path
 from typing import Any
 
-# The size of a checkpoint record. pg_waldump fails if its end position is the start of the first record on a page.
-CHECKPOINT_BYTES = 120
+from pgha_wal import CHECKPOINT_BYTES, read_history, segment_start, waldump_command
+
 # Earlier versions of pg_rewind take a standby's timeline from its last checkpoint, which may precede its promotion.
 FIRST_WITH_RECOVERY_TIMELINE = 160000
 
@@ -24,24 +23,25 @@ def decide_branch_point(local: list[Any], primary: list[Any]) -> int:
 
 def branch_point(server: Any, timeline: int, primary_history: list[Any]) -> int:
     """Returns the start of a timeline that the primary never followed, as after an abandoned promotion, or 0."""
-    try:
-        text = Path(server.wal_dir, '%08X.history' % timeline).read_text(errors='replace')
-    except OSError:
-        return 0
-    return decide_branch_point(list(import_module('patroni.postgresql.misc').parse_history(text)), primary_history)
+    return decide_branch_point(read_history(server.wal_dir, timeline), primary_history)
 
 
-def format_lsn(lsn: int) -> str:
-    return '%X/%X' % divmod(lsn, 1 << 32)
+def has_same_ancestors(local: list[Any], timeline: int, primary: list[Any]) -> bool:
+    """Takes two timeline histories. Two promotions can choose the same number, and their segments then have equal names."""
+    return [tuple(line[:2]) for line in local] == [tuple(line[:2]) for line in primary if line[0] < timeline]
 
 
-def find_transaction(server: Any, timeline: int, start: int, *options: str) -> 'subprocess.CompletedProcess[bytes]':
-    return subprocess.run([server.pgcommand('pg_waldump'), '-p', server.wal_dir, '-t', str(timeline), '-s', format_lsn(start), *options,
-                           '-r', 'Transaction', '-n', '1'], capture_output=True, env=dict(os.environ, LC_ALL='C'))
+def segment_size(server: Any) -> int:
+    return int(server.controldata()['Bytes per WAL segment'])
+
+
+def find_transaction(server: Any, timeline: int, start: int, end: int) -> 'subprocess.CompletedProcess[bytes]':
+    command = waldump_command(server, timeline, start, end, segment_size(server)) + ['-r', 'Transaction', '-n', '1']
+    return subprocess.run(command, capture_output=True, env=dict(os.environ, LC_ALL='C'))
 
 
 def no_commits_between(server: Any, timeline: int, start: int, end: int) -> bool:
-    dump = find_transaction(server, timeline, start, '-e', format_lsn(end))
+    dump = find_transaction(server, timeline, start, end)
     return dump.returncode == 0 and b'rmgr:' not in dump.stdout
 
 
@@ -57,8 +57,10 @@ def standby_has_no_commits(server: Any, timeline: int, fork: int, replayed: int)
         return False
     if replayed > fork and not no_commits_between(server, timeline, fork, replayed):
         return False
-    dump = find_transaction(server, timeline, fork)
-    return b'rmgr:' not in dump.stdout and b'error in WAL record at' in dump.stderr  # recovery would end at that record too
+    size = segment_size(server)
+    dump = find_transaction(server, timeline, fork, segment_start(max(segments), size) + size)
+    has_read_all = dump.returncode == 0 or b'error in WAL record at' in dump.stderr  # recovery would end at that record too
+    return has_read_all and b'rmgr:' not in dump.stdout
 
 
 def can_rewind_standby(server: Any, timeline: int) -> bool:

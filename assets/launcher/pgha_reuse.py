@@ -12,16 +12,14 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, Iterator
 
+from pgha_diverged import has_same_ancestors, segment_size
 from pgha_relay import relay
+from pgha_wal import parse_lsn, read_history, segment_start
 
 logger = logging.getLogger(__name__)
 
 PAGE = 8192
 SEGMENT = re.compile('[0-9A-F]{24}')
-
-
-def segment_start(name: str, size: int) -> int:
-    return (int(name[8:16], 16) << 32) + int(name[16:], 16) * size
 
 
 def is_common(name: str, size: int, history: list[Any], timeline: int) -> bool:
@@ -30,16 +28,8 @@ def is_common(name: str, size: int, history: list[Any], timeline: int) -> bool:
 
 
 def require_same_ancestors(wal_dir: str, history: list[Any], timeline: int) -> None:
-    """Two promotions can choose the same timeline number. Their segments then have equal names and different contents."""
-    text = Path(wal_dir, '%08X.history' % timeline).read_text(errors='replace') if timeline > 1 else ''
-    local = import_module('patroni.postgresql.misc').parse_history(text)
-    if [tuple(line[:2]) for line in local] != [tuple(line[:2]) for line in history if line[0] < timeline]:
+    if not has_same_ancestors(read_history(wal_dir, timeline), timeline, history):
         raise ValueError('timeline %d has another origin on the primary' % timeline)
-
-
-def parse_lsn(text: str) -> int:
-    high, low = text.split('/')
-    return int(high, 16) << 32 | int(low, 16)
 
 
 def choose_segments(rewind: Any, source: dict[str, Any], timeline: int, size: int) -> tuple[list[str], list[str]]:
@@ -106,7 +96,7 @@ def rewind_with_reuse(rewind: Any, pg_rewind: Any, source: Any, timeline: int) -
     with contextlib.ExitStack() as stack:
         try:
             require_same_ancestors(server.wal_dir, rewind.primary_history, timeline)
-            kept, unwritten = choose_segments(rewind, source, timeline, int(server.controldata()['Bytes per WAL segment']))
+            kept, unwritten = choose_segments(rewind, source, timeline, segment_size(server))
             stack.enter_context(preserved(server, kept))
             local = stack.enter_context(relay(source, lambda kind, body: edit_query(kind, body, kept + unwritten)))
         except Exception as e:

@@ -15,7 +15,7 @@ from pgha_durable import fsync
 from pgha_reuse import links_directory, rewind_with_reuse, rewind_without_reuse
 from pgha_timeline import rule
 from pgha_transfer import report
-from pgha_wal import has_hole
+from pgha_wal import has_hole, read_history
 from pgha_walsender import is_refused_login
 
 logger = logging.getLogger(__name__)
@@ -189,6 +189,9 @@ def guarded_rewind(ha: Any, pg_rewind: Any, source: Any) -> bool:
     server, rewind = ha.state_handler, ha._rewind
     in_recovery, timeline, lsn = rewind._get_local_timeline_lsn_from_controldata()
     fork, restored = fork_point(rewind.primary_history, timeline)
+    history = read_history(server.wal_dir, timeline or 0)
+    if history and not diverged.has_same_ancestors(history, timeline, rewind.primary_history):
+        fork = 0  # that is the end of another timeline with this number
     hidden = hidden_fork(rewind.primary_history, timeline)
     if hidden:
         fork, restored = hidden, True

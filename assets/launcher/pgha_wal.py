@@ -5,12 +5,13 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any
 
-from pgha_diverged import CHECKPOINT_BYTES, format_lsn
 from pgha_durable import fsync
 
 logger = logging.getLogger(__name__)
 
 PAGE_BYTES = 8192
+# The size of a checkpoint record. pg_waldump fails if its end position is the start of the first record on a page.
+CHECKPOINT_BYTES = 120
 LONG_HEADER_BYTES = 40
 # The position of xlp_pageaddr in a page's header.
 ADDRESS_OFFSET = 8
@@ -32,13 +33,22 @@ def parse_lsn(text: str) -> int:
     return int(high, 16) << 32 | int(low, 16)
 
 
+def format_lsn(lsn: int) -> str:
+    return '%X/%X' % divmod(lsn, 1 << 32)
+
+
+def read_history(wal_dir: str, timeline: int) -> list[Any]:
+    """Returns the lines of a timeline's history file, or none if it cannot be read."""
+    try:
+        text = Path(wal_dir, '%08X.history' % timeline).read_text(errors='replace')
+    except OSError:
+        return []
+    return list(import_module('patroni.postgresql.misc').parse_history(text))
+
+
 def promotion_point(server: Any, timeline: int) -> int:
     """Returns the start of a timeline, or 0 if this node does not know it."""
-    try:
-        text = Path(server.wal_dir, '%08X.history' % timeline).read_text(errors='replace')
-    except OSError:
-        return 0
-    lines = list(import_module('patroni.postgresql.misc').parse_history(text))
+    lines = read_history(server.wal_dir, timeline)
     return int(lines[-1][1]) if lines else 0
 
 
@@ -46,15 +56,22 @@ def segment_name(timeline: int, lsn: int, segment_bytes: int) -> str:
     return '%08X%08X%08X' % (timeline, lsn >> 32, lsn % (1 << 32) // segment_bytes)
 
 
+def segment_start(name: str, segment_bytes: int) -> int:
+    return (int(name[8:16], 16) << 32) + int(name[16:], 16) * segment_bytes
+
+
+def waldump_command(server: Any, timeline: int, start: int, end: int, segment_bytes: int) -> list[str]:
+    # Without names, pg_waldump takes the segment size from any file, and fails on a preallocated one.
+    segments = [segment_name(timeline, lsn, segment_bytes) for lsn in (start, end - 1)]
+    return [server.pgcommand('pg_waldump'), '-p', server.wal_dir, '-s', format_lsn(start), '-e', format_lsn(end), *segments]
+
+
 def is_readable(server: Any, timeline: int, start: int, end: int, segment_bytes: int) -> bool:
     if end % PAGE_BYTES <= LONG_HEADER_BYTES:  # pg_waldump fails if it is to end before the first record of a page
         end -= end % PAGE_BYTES
     if end <= start or end % PAGE_BYTES == 0 and end - start <= CHECKPOINT_BYTES:  # or within the first record that it reads
         return True
-    command = [server.pgcommand('pg_waldump'), '-q', '-p', server.wal_dir, '-s', format_lsn(start), '-e', format_lsn(end)]
-    # Without names, pg_waldump takes the segment size from any file, and fails on a preallocated one.
-    segments = [segment_name(timeline, lsn, segment_bytes) for lsn in (start, end - 1)]
-    return bool(server.cancellable.call(command + segments) == 0)
+    return bool(server.cancellable.call(waldump_command(server, timeline, start, end, segment_bytes) + ['-q']) == 0)
 
 
 def is_written(server: Any, timeline: int, page: int, segment_bytes: int) -> bool:

@@ -136,6 +136,7 @@ type World struct {
 
 	Restoring  *api.Restoring // nil unless a restore is in progress
 	RestoredAt time.Time      // when a restore last stopped the database, or zero
+	RestoredOn string         // the node whose data that restore has replaced
 	Undo       *api.Undo      // nil if no set-aside data allows an undo
 
 	// Generation and Record are the encoded generation and gate record in etcd at Revision, or nil.

@@ -18,6 +18,8 @@ func TestSuspectBackup(t *testing.T) {
 	r := sharedRig(t)
 	defer r.withBackups(t)()
 	r.damageStep(t, "a restore after the repair", r.restoreAroundSuspect)
+	r.damageStep(t, "a restore with a damaged replica", r.restoreWithDamagedReplica)
+	r.damageStep(t, "a restore with a damaged primary", r.restoreWithDamagedPrimary)
 }
 
 func (r *testRig) restoreAroundSuspect(t *testing.T, primary, replica string) {
@@ -41,5 +43,23 @@ func (r *testRig) restoreAroundSuspect(t *testing.T, primary, replica string) {
 	list = slices.DeleteFunc(list, func(b api.Backup) bool { return !b.IsSuspect() })
 	if len(list) != 1 || list[0].Label != bad.Backup.Label || !strings.Contains(list[0].Suspect, replica) {
 		t.Errorf("the suspect backups are %+v, want %s", list, bad.Backup.Label)
+	}
+}
+
+func (r *testRig) restoreWithDamagedReplica(t *testing.T, primary, replica string) {
+	r.MustRun(t, primary, "doctor", "--data")
+	clustertest.Must(t, os.Truncate(r.RelationFile(t, replica, "cold"), 3*8192))
+	r.MustFail(t, primary, []string{"doctor", "--data"}, replica+": DAMAGED")
+	r.MustRun(t, primary, "restore", "--to", "latest", "--yes")
+	r.AwaitStatus(t, primary, "the replica's damage", func(s api.Status) bool { return len(dataOf(s, replica).Damage) > 0 })
+	r.MustRun(t, primary, "recover", "data", "--yes", "--discard")
+}
+
+func (r *testRig) restoreWithDamagedPrimary(t *testing.T, primary, _ string) {
+	r.MustRun(t, primary, "doctor", "--data")
+	clustertest.Must(t, os.Truncate(r.RelationFile(t, primary, "cold"), 3*8192))
+	r.MustFail(t, primary, []string{"doctor", "--data"}, primary+": DAMAGED")
+	if out := r.MustRun(t, primary, "restore", "--to", "latest", "--yes"); !strings.Contains(out, primary+" lost pages or commits") {
+		t.Errorf("the restore does not warn about the WAL:\n%s", out)
 	}
 }

@@ -52,8 +52,9 @@ var guards = map[string]guard{
 	"task scan-data .spread":      {"integrity.exclusionReason", "Version"},
 
 	"task compare-data":     {"integrity.exclusionReason", "Version"},
+	"task read-small-files": {"integrity.exclusionReason", "Version"},
 	"task find-truncated":   {"integrity.exclusionReason", "Version"},
-	"task find-truncations": {"integrity.findLosses", "CodeBadRequest"},
+	"task find-truncations": {"integrity.isOlderVersion", "CodeBadRequest"},
 	"task clear-map":        {"rolling.evaluate", "RequireOneVersion"},
 
 	"task list-claims":    {"backup.presumeClaims", "CodeBadRequest"},

@@ -3,6 +3,7 @@ package pgdata
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -17,30 +18,59 @@ func RelationKey(database, filenode uint32) string { return fmt.Sprintf("%d/%d",
 
 // FindTruncations reads the WAL from the record at start up to end.
 func FindTruncations(ctx context.Context, dir string, start, end uint64) (Truncations, error) {
+	found := Truncations{}
+	err := visitRecords(ctx, dir, start, end, func(record *walRecord) error {
+		key, pages, ok := record.truncation()
+		if least, known := found[key]; ok && (!known || pages < least) {
+			found[key] = pages
+		}
+		return nil
+	})
+	return found, err
+}
+
+// FindOldestEnded returns the oldest transaction that ends between the record at start and end, or 0 if none does.
+func FindOldestEnded(ctx context.Context, dir string, start, end uint64) (oldest uint32, err error) {
+	if end <= start {
+		return 0, nil
+	}
+	err = visitRecords(ctx, dir, start, end, func(record *walRecord) error {
+		_, ends := record.transactionEnd()
+		switch xid := record.transaction(); {
+		case ends && xid == 0:
+			return errors.New("a prepared transaction ends there, whose ID is not in the record's header")
+		case ends && (oldest == 0 || int32(xid-oldest) < 0):
+			oldest = xid
+		}
+		return nil
+	})
+	return oldest, err
+}
+
+func visitRecords(ctx context.Context, dir string, start, end uint64, visit func(*walRecord) error) error {
 	r, err := openFollowedWAL(dir)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer r.close()
-	found := Truncations{}
 	err = r.seek(start)
 	for segment := r.segment; err == nil && r.position < end; {
-		err = r.readRecord()
-		if key, pages, ok := r.record.truncation(); ok && err == nil {
-			if least, known := found[key]; !known || pages < least {
-				found[key] = pages
-			}
+		if err = r.readRecord(); err != nil {
+			break
 		}
-		if err == nil && r.segment != segment {
+		if err := visit(&r.record); err != nil {
+			return fmt.Errorf("read the WAL at %s: %w", formatLSN(r.previous), err)
+		}
+		if r.segment != segment {
 			segment = r.segment
 			stall.Advance(ctx)
 			err = ctx.Err()
 		}
 	}
 	if r.position < end { // a flush position can lie inside a record
-		return nil, fmt.Errorf("read the WAL since %s: %w", formatLSN(start), err)
+		return fmt.Errorf("read the WAL since %s: %w", formatLSN(start), err)
 	}
-	return found, nil
+	return nil
 }
 
 // truncation decodes xl_smgr_truncate of storage_xlog.h, unless it affects only the maps.

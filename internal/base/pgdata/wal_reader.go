@@ -37,6 +37,7 @@ var errAbandoned = errors.New("the record was abandoned")
 // walRecord is the start of a record: its header, and enough data for the end of a backup, the time of a commit or a truncation.
 type walRecord [recordHeader + 33]byte
 
+func (r *walRecord) transaction() uint32 { return binary.NativeEndian.Uint32(r[4:]) }
 func (r *walRecord) previous() uint64    { return binary.NativeEndian.Uint64(r[8:]) }
 func (r *walRecord) is(kind byte) bool   { return r[17] == xlogResource && r[16]&0xF0 == kind }
 func (r *walRecord) backupStart() uint64 { return binary.NativeEndian.Uint64(r[recordHeader+2:]) }

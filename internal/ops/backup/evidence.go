@@ -46,7 +46,8 @@ func (m *Manager) tryRecordEvidence(ctx context.Context, found pgbackrest.Eviden
 
 // recordDamagedSource extends the stored period of a damaged node to its new backup. The cluster may be lost before the repair.
 func (m *Manager) recordDamagedSource(ctx context.Context, b pgbackrest.Backup) {
-	open := slices.DeleteFunc(integrity.OpenPeriods(m.n.World().Data), func(s pgbackrest.Suspicion) bool { return s.Source != b.Source })
+	w := m.n.World()
+	open := slices.DeleteFunc(integrity.OpenPeriods(w.Data, w.View.Leader), func(s pgbackrest.Suspicion) bool { return s.Source != b.Source })
 	m.tryRecordEvidence(ctx, open.Dated(b.Start.Add(time.Second)))
 }
 

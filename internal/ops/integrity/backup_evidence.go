@@ -12,6 +12,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/pg/datacheck"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -21,11 +22,14 @@ const KeyEvidence = "backup-evidence"
 
 // BackupEvidence returns all that the cluster knows against its backups and WAL.
 func BackupEvidence(w node.World) pgbackrest.Evidence {
-	return slices.Concat(w.Evidence, OpenPeriods(w.Data))
+	return slices.Concat(w.Evidence, OpenPeriods(w.Data, w.View.Leader))
 }
 
-// OpenPeriods suspects the backups of each node that now has damage which a backup does not notice.
-func OpenPeriods(all map[string]api.DataState) (open pgbackrest.Evidence) {
+// OpenPeriods suspects the backups of each node that now has damage which a backup does not notice, and the WAL of such a primary.
+func OpenPeriods(all map[string]api.DataState, primary string) (open pgbackrest.Evidence) {
+	if state := all[primary]; slices.ContainsFunc(state.Damage, datacheck.Finding.SpreadsThroughWAL) {
+		open = append(open, pgbackrest.SuspectPeriod(pgbackrest.DamagedPrimary, primary, state.Intact))
+	}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if state := all[name]; state.MayTaint(state.Intact.Add(time.Second)) {
 			open = append(open, pgbackrest.SuspectPeriod(pgbackrest.DamagedSource, name, state.Intact))
@@ -61,13 +65,4 @@ func RecordEvidence(ctx context.Context, n *node.Node, found pgbackrest.Evidence
 		}
 		return err
 	}
-}
-
-// recordPeriods stores the periods that a change of the nodes' states begins or ends. It precedes that change, so that no repair can
-// erase the suspicion.
-func recordPeriods(ctx context.Context, n *node.Node, before, after pgbackrest.Evidence) error {
-	if slices.Equal(before, after) {
-		return nil
-	}
-	return RecordEvidence(ctx, n, slices.Concat(before, after).Dated(n.Now()))
 }

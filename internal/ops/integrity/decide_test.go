@@ -114,3 +114,14 @@ func TestVerificationWithFutureDate(t *testing.T) {
 		t.Errorf("it vouches for a later backup: %+v", next)
 	}
 }
+
+func TestReplicaStaysDamagedAfterRestore(t *testing.T) {
+	w := node.World{Members: []cluster.Member{{Name: "restored"}, {Name: "damaged"}, {Name: "intact"}, {Name: "replaced"}}}
+	damaged := record{Copy: copyID(w, w.Members[0]), DataState: api.DataState{Reported: "a page"}}
+	records := map[string]record{"restored": damaged, "damaged": damaged, "intact": {Copy: damaged.Copy}, "replaced": damaged}
+	w.RestoredAt, w.RestoredOn = time.Now(), "restored"
+	w.Members[3].JoinedAt = time.Now()
+	if got := currentStates(w, records); len(got) != 1 || !got["damaged"].IsDamaged() {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -3,6 +3,7 @@ package integrity
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -48,16 +49,18 @@ func RegisterRewindTask(n *node.Node) {
 	})
 }
 
-// forkComparison looks for files that are shorter on the primary than on this stopped node.
+// forkComparison looks for damage on the primary that a rewind would bring to this stopped node.
 type forkComparison struct {
-	primary cluster.Member
-	fork    uint64
-	done    chan struct{} // guards the following fields
+	primary   cluster.Member
+	fork, end uint64
+	done      chan struct{} // guards the following fields
 
 	ended  time.Time
 	losses []datacheck.Finding
 	// isUnexplained means that files are shorter, and that the primary's catalogs or WAL could not be read.
 	isUnexplained bool
+	// silence is set if the primary's pgha does not answer.
+	silence error
 }
 
 // addComparison stores what the primary has lost as its damage, and updates the facts.
@@ -68,7 +71,7 @@ func (g *RewindGuard) addComparison(ctx context.Context, q *launcherQuestion) er
 	}
 	c, fork := g.pending, min(q.fork, q.end)
 	if c == nil || c.primary.Name != q.Primary || c.fork != fork || c.isOutdated() {
-		c = &forkComparison{primary: primary, fork: fork, done: make(chan struct{})}
+		c = &forkComparison{primary: primary, fork: fork, end: q.end, done: make(chan struct{})}
 		g.pending = c
 		go c.run(context.WithoutCancel(ctx), g.n)
 	}
@@ -78,6 +81,9 @@ func (g *RewindGuard) addComparison(ctx context.Context, q *launcherQuestion) er
 		return errors.New("pgha compares the files with those of the primary")
 	}
 	g.pending = nil
+	if c.silence != nil {
+		return fmt.Errorf("the files must be compared with those of the primary: %w", c.silence)
+	}
 	q.Held = c.isUnexplained
 	if len(c.losses) == 0 {
 		return nil
@@ -112,7 +118,7 @@ func (c *forkComparison) run(ctx context.Context, n *node.Node) {
 		n.Log.Warn("cannot compare the files with those of the primary", "err", err)
 		return
 	}
-	n.Log.Info("compared the files with those of the primary", "shorter", len(c.losses), "took", c.ended.Sub(started))
+	n.Log.Info("compared the files with those of the primary", "damaged", len(c.losses), "took", c.ended.Sub(started))
 }
 
 func (c *forkComparison) findLosses(ctx context.Context, n *node.Node) error {
@@ -120,15 +126,50 @@ func (c *forkComparison) findLosses(ctx context.Context, n *node.Node) error {
 	if _, err := os.Lstat(filepath.Join(d.DataDir, "backup_label")); err == nil { // the files belong to no single WAL position
 		return nil
 	}
+	_, c.silence = d.Primary.Probe(ctx, datacheck.ProbeRequest{})
+	if isOlderVersion(c.silence) {
+		c.silence = nil
+		return nil
+	}
+	if c.silence != nil {
+		return c.silence
+	}
 	shorter, err := d.FindShorter(ctx)
 	if err == nil {
 		c.losses, err = d.Confirm(ctx, shorter, func() (pgdata.Truncations, error) {
 			return truncationsTask.RunOn(ctx, n, c.primary, truncationsRequest{Since: c.fork})
 		})
 	}
-	if refusal, ok := errors.AsType[*cluster.Error](err); ok && refusal.Code == cluster.CodeBadRequest {
-		err = nil // the primary runs an older pgha
+	if isOlderVersion(err) {
+		c.isUnexplained = false
+		return nil
 	}
 	c.isUnexplained = err != nil && len(shorter) > 0
+	// Without a sign of damage, a primary that refuses sessions must not delay the rejoin.
+	if err := c.compareCopiedFiles(ctx, d); err != nil && !isOlderVersion(err) {
+		n.Log.Warn("cannot compare pg_xact and pg_filenode.map with those of the primary", "err", err)
+	}
 	return err
+}
+
+// compareCopiedFiles adds the damage in the files that a rewind copies whole.
+func (c *forkComparison) compareCopiedFiles(ctx context.Context, d datacheck.Diverged) error {
+	maps, err := d.FindInvalidMaps(ctx)
+	if err != nil {
+		return err
+	}
+	c.losses = append(c.losses, maps...)
+	firstDiverged, err := pgdata.FindOldestEnded(ctx, d.DataDir, c.fork, c.end)
+	if err != nil {
+		return err
+	}
+	commits, err := d.FindLostCommits(ctx, firstDiverged)
+	c.losses = append(c.losses, commits...)
+	return err
+}
+
+// isOlderVersion reports whether the primary does not know a task.
+func isOlderVersion(err error) bool {
+	refusal, ok := errors.AsType[*cluster.Error](err)
+	return ok && refusal.Code == cluster.CodeBadRequest
 }

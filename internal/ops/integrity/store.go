@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"pgha/api"
@@ -36,11 +39,24 @@ func copyID(w node.World, m cluster.Member) string {
 func currentStates(w node.World, records map[string]record) states {
 	current := states{}
 	for _, m := range w.Members {
-		if r := records[m.Name]; r.Copy == copyID(w, m) {
+		switch r := records[m.Name]; {
+		case r.Copy == copyID(w, m):
 			current[m.Name] = r.DataState
+		case r.IsDamaged() && isKeptByRestore(w, m, r):
+			current[m.Name] = api.DataState{Intact: r.Intact, Reported: "it was damaged before the restore"}
 		}
 	}
 	return current
+}
+
+// isKeptByRestore reports whether a record describes a replica before a finished restore, which has at most rewound its files.
+func isKeptByRestore(w node.World, m cluster.Member, r record) bool {
+	parts := strings.Split(r.Copy, "/")
+	if len(parts) != 3 || w.Restoring != nil || w.RestoredOn == "" || w.RestoredOn == m.Name {
+		return false
+	}
+	parts[1] = strconv.FormatInt(w.RestoredAt.Unix(), 10)
+	return strings.Join(parts, "/") == copyID(w, m)
 }
 
 func load(ctx context.Context, store *cluster.Reader, w *node.World) error {
@@ -84,9 +100,11 @@ func tryUpdate(ctx context.Context, n *node.Node, change func(states)) (states, 
 	}
 	w := n.World()
 	current := currentStates(w, records)
-	before := OpenPeriods(current)
+	before := OpenPeriods(current, w.View.Leader)
 	change(current)
-	if err := recordPeriods(ctx, n, before, OpenPeriods(current)); err != nil {
+	// The periods are stored first, so that no repair can erase the suspicion.
+	periods := slices.Concat(before, OpenPeriods(current, w.View.Leader))
+	if err := RecordEvidence(ctx, n, periods.Dated(n.Now())); err != nil {
 		return nil, err
 	}
 	records = map[string]record{}

@@ -69,6 +69,20 @@ func (c candidate) suspectWarning() string {
 	return ""
 }
 
+// damageWarning says what is known against the backup, and against the WAL that is replayed until a time. Zero means all WAL.
+func (c candidate) damageWarning(until time.Time) string {
+	period := c.LaterDamage
+	if period.Cause == "" || !until.IsZero() && until.Unix() <= period.Since {
+		return c.suspectWarning()
+	}
+	when := "at an unknown time"
+	if period.Since > 0 {
+		when = "at some time after " + formatTime(time.Unix(period.Since, 0))
+	}
+	return joinWarnings(c.suspectWarning(), fmt.Sprintf("%s lost pages or commits %s. What it then wrote as the primary can remove rows "+
+		"from this restore too: compare with an earlier state (pgha help damaged-data)", period.Source, when))
+}
+
 // recordFailedCheck suspects the backups of the same node since the last successful check. An earlier one is not at fault: the damage
 // has then come with the WAL.
 func (m *Manager) recordFailedCheck(ctx context.Context, from candidate) {

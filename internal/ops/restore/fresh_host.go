@@ -96,7 +96,7 @@ func (h FreshHost) FindSource(ctx context.Context, to string) (src Source, err e
 	backup := plan.first()
 	src = Source{
 		To: t.String(), Backup: backup.Label, BackupEnd: backup.Stop, Size: backup.Size, Major: majorOf(backup.Backup),
-		plan: plan, archive: backup.Archive, last: plan.last, Warning: backup.suspectWarning(),
+		plan: plan, archive: backup.Archive, last: plan.last, Warning: backup.damageWarning(t.at),
 	}
 	if n := len(info.Backups); n > 0 && info.Backups[n-1].Archive != src.archive { // a later major version
 		src.archive = info.Backups[n-1].Archive

@@ -135,7 +135,7 @@ func (m *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 	if err != nil {
 		return out, asRefusal(err)
 	}
-	out.BackupEnd, out.Size, out.Warning = plan.first().Stop, plan.first().Size, plan.first().suspectWarning()
+	out.BackupEnd, out.Size, out.Warning = plan.first().Stop, plan.first().Size, plan.first().damageWarning(plan.to.at)
 	out.CopiesFirst, out.Until = !req.Discard, plan.lastReached().at
 	out.Free, err = m.freeSpace()
 	return out, err

@@ -32,6 +32,9 @@ func (m *Manager) LoadState(ctx context.Context, store *cluster.Reader, w *node.
 	if n := len(state.Forks); n > 0 {
 		w.RestoredAt = state.Forks[n-1].At
 	}
+	if state.Last != nil {
+		w.RestoredOn = state.Last.Node
+	}
 	return nil
 }
 

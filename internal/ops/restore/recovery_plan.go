@@ -40,6 +40,9 @@ func (m *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan
 	e, engineErr := m.engine()
 	if engineErr == nil {
 		plan, err = m.planWithPendingWAL(ctx, s, e, t)
+		if err != nil && t.position.isSet() && archiveWALOn(ctx, m.n, m.n.World().View.Leader) == nil { // it may be in the current file
+			plan, err = m.planWithPendingWAL(ctx, s, e, t)
+		}
 		// For a restore point the plan keeps newer backups as a last resort.
 		if err == nil && (s.pointTime.IsZero() || !s.pointTime.Before(plan.first().Stop)) {
 			return m.preferNewerBase(ctx, s, plan), nil

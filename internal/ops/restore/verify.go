@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,7 +84,7 @@ func decideReached(plan recoveryPlan, c candidate, end recoveryEnd) (warning str
 		warning = fmt.Sprintf("the repository has no commit between %s and %s: the cluster was down, its clock was stepped, or those commits were lost",
 			formatTime(end.lastCommit), to)
 	}
-	return joinWarnings(warning, c.suspectWarning()), nil
+	return joinWarnings(warning, c.damageWarning(cmp.Or(end.lastCommit, plan.to.at))), nil
 }
 
 // newTimeline returns the timeline that the recovery has begun, and the WAL position where it begins.

@@ -92,7 +92,7 @@ func (r repairer) plan(ctx context.Context, n *node.Node, req api.RepairRequest)
 
 // overwriteWarning covers the damage that reaches the replicas through the WAL.
 func overwriteWarning(primary switchover.Member) string {
-	if !slices.ContainsFunc(primary.Data.Damage, spreadsThroughWAL) {
+	if !slices.ContainsFunc(primary.Data.Damage, datacheck.Finding.SpreadsThroughWAL) {
 		return ""
 	}
 	return primary.Name + " has served with missing pages or commits, and may have overwritten their rows on all nodes: " +
@@ -115,7 +115,6 @@ func (r repairer) run(ctx context.Context, n *node.Node, op *ops.Run, req api.Re
 	repair, primary, err := r.evaluate(ctx, n, unverified)
 	switch isEmpty := len(repair.Reindex)+len(repair.Maps)+len(repair.Copy) == 0; {
 	case errors.Is(err, errNoIntactCopy):
-		archiveForRestore(ctx, n, op, primary)
 		return api.Repair{}, cluster.Errorf(cluster.CodeConflict, "nothing was changed, because %s", err)
 	case err != nil:
 		return api.Repair{}, err

@@ -70,12 +70,6 @@ func backupAdvice(f restoreFacts) []string {
 	return append([]string{source}, restoreCommands(primary.Data.Damage, earlier)...)
 }
 
-// spreadsThroughWAL reports whether a primary with this damage writes WAL that destroys rows in an intact copy. It reuses missing
-// pages, and removes the rows of transactions that it takes for aborted.
-func spreadsThroughWAL(f datacheck.Finding) bool {
-	return f.IsLoss() && f.Kind != datacheck.KindIndex && f.Fault != datacheck.InvalidFilenodeMap
-}
-
 // earlierTarget is a recovery target before any WAL that has spread the damage.
 type earlierTarget struct {
 	to    string // for --to
@@ -109,7 +103,7 @@ func decideEarlierTarget(o switchover.Observation, history []patroni.HistoryEntr
 func sharesDamage(primary switchover.Member, members []switchover.Member) bool {
 	isShared := func(f datacheck.Finding) bool {
 		isSameFile := func(own datacheck.Finding) bool { return own.File == f.File }
-		return spreadsThroughWAL(f) && slices.ContainsFunc(primary.Data.Damage, isSameFile)
+		return f.SpreadsThroughWAL() && slices.ContainsFunc(primary.Data.Damage, isSameFile)
 	}
 	return slices.ContainsFunc(members, func(m switchover.Member) bool {
 		return m.Name != primary.Name && slices.ContainsFunc(m.Data.Damage, isShared)
@@ -119,7 +113,7 @@ func sharesDamage(primary switchover.Member, members []switchover.Member) bool {
 // restoreCommands restores single tables if nothing else needs a restore, and otherwise the whole cluster.
 func restoreCommands(damage []datacheck.Finding, earlier earlierTarget) []string {
 	const maxTables = 10
-	spreading := slices.DeleteFunc(slices.Clone(damage), func(f datacheck.Finding) bool { return !spreadsThroughWAL(f) })
+	spreading := slices.DeleteFunc(slices.Clone(damage), func(f datacheck.Finding) bool { return !f.SpreadsThroughWAL() })
 	needsWhole := slices.ContainsFunc(damage, func(f datacheck.Finding) bool {
 		return f.Kind != datacheck.KindTable && f.Kind != datacheck.KindIndex && !f.IsInMap()
 	})

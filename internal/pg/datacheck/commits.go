@@ -41,68 +41,81 @@ func findFinished(ctx context.Context, copies []Copy) (common transactions, err 
 }
 
 // CompareCommits finds the copies whose pg_xact lacks commits. The primary is the first copy. spread is as in [Scan].
-func CompareCommits(ctx context.Context, copies []Copy, spread bool) (found []Finding, err error) {
+func CompareCommits(ctx context.Context, copies []Copy, spread bool) ([]Finding, error) {
 	if len(copies) < 2 {
 		return nil, nil
 	}
-	finished, err := findFinished(ctx, copies)
+	c := commitComparison{
+		copies:       copies,
+		counts:       func(Finding) bool { return true },
+		findFinished: func() (transactions, error) { return findFinished(ctx, copies) },
+		checkpoint:   func() error { return checkpointToConfirm(ctx, copies, spread) },
+	}
+	return c.run(ctx)
+}
+
+// commitComparison compares pg_xact, and confirms each difference after a checkpoint.
+type commitComparison struct {
+	copies       []Copy
+	counts       func(Finding) bool
+	findFinished func() (transactions, error)
+	checkpoint   func() error
+}
+
+func (c commitComparison) run(ctx context.Context) (found []Finding, err error) {
+	finished, err := c.findFinished()
 	if err != nil {
 		return nil, err
 	}
 	var suspects []transactions
 	for _, part := range finished.byFile() {
-		differences, err := compareStatusFile(ctx, copies, part)
+		files, err := readStatusFiles(ctx, c.copies, part.from)
 		if err != nil {
 			return nil, err
 		}
-		if len(differences) > 0 {
+		if len(c.compare(files, part)) > 0 {
 			suspects = append(suspects, part)
 		}
 	}
 	if len(suspects) == 0 {
 		return nil, nil
 	}
-	if err := checkpointToConfirm(ctx, copies, spread); err != nil {
+	if err := c.checkpoint(); err != nil {
 		return nil, err
 	}
-	finished, err = findFinished(ctx, copies)
+	finished, err = c.findFinished()
 	if err != nil {
 		return nil, err
 	}
 	for _, part := range suspects {
-		confirmed, err := compareStatusFile(ctx, copies, part.within(finished))
+		files, err := readStatusFiles(ctx, c.copies, part.from)
 		if err != nil {
 			return nil, err
 		}
-		found = append(found, confirmed...)
+		needed, err := c.findFinished() // VACUUM may have deleted the file meanwhile
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, c.compare(files, part.within(finished).within(needed))...)
 	}
 	return found, nil
 }
 
-func compareStatusFile(ctx context.Context, copies []Copy, part transactions) ([]Finding, error) {
-	files, err := readStatusFiles(ctx, copies, part.from)
-	if err != nil {
-		return nil, err
+func (c commitComparison) compare(files []statusFile, part transactions) []Finding {
+	if !slices.ContainsFunc(files, func(f statusFile) bool { return !slices.Equal(f.data, files[0].data) }) {
+		return nil
 	}
-	differs := func(f statusFile) bool { return !slices.Equal(f.data, files[0].data) }
-	if !slices.ContainsFunc(files, differs) || len(decideCommits(files, part)) == 0 {
-		return nil, nil
-	}
-	needed, err := findFinished(ctx, copies) // VACUUM may have deleted the file meanwhile
-	if err != nil {
-		return nil, err
-	}
-	return decideCommits(files, part.within(needed)), nil
+	return slices.DeleteFunc(decideCommits(files, part), func(f Finding) bool { return !c.counts(f) })
 }
 
 // readStatusFiles returns each copy's file with a transaction.
 func readStatusFiles(ctx context.Context, copies []Copy, xid uint32) (files []statusFile, err error) {
 	for _, c := range copies {
-		contents, err := c.probe(ctx, ProbeRequest{Ranges: []Range{{File: statusFileName(xid)}}})
+		contents, err := c.readWhole(ctx, statusFileName(xid))
 		if err != nil {
 			return nil, err
 		}
-		files = append(files, statusFile{node: c.Name, data: contents[0].Statuses})
+		files = append(files, statusFile{node: c.Name, data: contents[0]})
 	}
 	stall.Advance(ctx)
 	pace.Yield(ctx)

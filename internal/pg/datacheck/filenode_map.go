@@ -33,7 +33,7 @@ func isValidFilenodeMap(data []byte) bool {
 // readFilenodeMap returns the damage in a pg_filenode.map, or nil. It needs no session in that database, which the damage would refuse.
 func (s *scanner) readFilenodeMap(ctx context.Context, file string) (*Finding, error) {
 	for range rereads + 1 { // PostgreSQL 14 and 15 overwrite the file in place
-		data, err := s.reader.readSmall(file)
+		data, err := readSmall(s.DataDir, file)
 		switch {
 		case errors.Is(err, fs.ErrNotExist), isValidFilenodeMap(data):
 			return nil, nil

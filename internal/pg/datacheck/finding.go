@@ -41,6 +41,12 @@ func (f Finding) IsLoss() bool {
 	return f.lacksPages() || f.IsInCommits() || f.Fault == InvalidFilenodeMap
 }
 
+// SpreadsThroughWAL reports whether a primary with this damage writes WAL that destroys rows in an intact copy. It reuses missing
+// pages, and removes the rows of transactions that it takes for aborted.
+func (f Finding) SpreadsThroughWAL() bool {
+	return f.IsLoss() && f.Kind != KindIndex && f.Fault != InvalidFilenodeMap
+}
+
 // IsInCommits reports whether the damage is in pg_xact. It may then hide or revive rows of any table.
 func (f Finding) IsInCommits() bool { return f.Fault == LostCommits || f.Fault == ConflictingCommits }
 

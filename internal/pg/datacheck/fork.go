@@ -18,12 +18,12 @@ type Diverged struct {
 	Primary Copy
 }
 
+func (d Diverged) local() Copy { return filesIn("this node", d.DataDir) }
+
 // FindShorter returns the ends of files that the primary lacks, and in which this node has a page from before the fork.
 // It needs no session. Most are the result of ordinary statements: see [Diverged.Confirm].
 func (d Diverged) FindShorter(ctx context.Context) (shorter []Finding, err error) {
-	local := Copy{Name: "this node", Probe: func(ctx context.Context, req ProbeRequest) ([]Contents, error) {
-		return Probe(ctx, d.DataDir, req)
-	}}
+	local := d.local()
 	files, err := d.listLoggedFiles()
 	if err != nil {
 		return nil, err
@@ -53,11 +53,10 @@ func (d Diverged) FindShorter(ctx context.Context) (shorter []Finding, err error
 	return shorter, err
 }
 
-// listLoggedFiles returns the segments of all main forks, except those of unlogged relations.
-func (d Diverged) listLoggedFiles() (files []Range, err error) {
+func (d Diverged) walk(visit func(relationFile) error) error {
 	prefix := fmt.Sprintf("PG_%d_", d.Major)
 	tablespaceDir := prefix
-	err = forEachOID(d.DataDir, "pg_tblspc", func(link string) error {
+	err := forEachOID(d.DataDir, "pg_tblspc", func(link string) error {
 		return forEachEntry(d.DataDir, link, func(name string) error {
 			if strings.HasPrefix(path.Base(name), prefix) {
 				tablespaceDir = path.Base(name)
@@ -66,10 +65,15 @@ func (d Diverged) listLoggedFiles() (files []Range, err error) {
 		})
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
+	return walkRelationFiles(d.DataDir, tablespaceDir, visit)
+}
+
+// listLoggedFiles returns the segments of all main forks, except those of unlogged relations.
+func (d Diverged) listLoggedFiles() (files []Range, err error) {
 	isUnlogged := map[string]bool{}
-	err = walkRelationFiles(d.DataDir, tablespaceDir, func(f relationFile) error {
+	err = d.walk(func(f relationFile) error {
 		switch suffix := strings.TrimPrefix(f.path, f.relationPath); {
 		case suffix == "_init":
 			isUnlogged[f.relationPath] = true

@@ -79,6 +79,53 @@ func TestDivergedFindsOnlyLosses(t *testing.T) {
 	}
 }
 
+func TestDivergedComparesCopiedFiles(t *testing.T) {
+	p := startPair(t, true)
+	former, promoted := p.servers["primary"], p.servers["replica"]
+	p.sql(t, "CREATE TABLE early ()", "CREATE DATABASE dropped")
+	open, err := former.Connect(t.Context(), "app")
+	must.Succeed(t, err)
+	_, err = open.Exec(t.Context(), "BEGIN; CREATE TABLE public.across ()")
+	must.Succeed(t, err)
+	p.sql(t, "CREATE TABLE later ()")
+	must.Succeed(t, Checkpoint(t.Context(), p.copies))
+	promoted.SQL(t, "app", "SELECT pg_promote()", "DROP DATABASE dropped", "CREATE TABLE new ()", "CHECKPOINT")
+	_, err = open.Exec(t.Context(), "COMMIT")
+	must.Succeed(t, err)
+	must.Succeed(t, open.Close(t.Context()))
+	p.sql(t, "BEGIN", "CREATE TABLE aborted ()", "ROLLBACK", "CHECKPOINT")
+	fork, err := pgdata.ParseLSN(promoted.SQL(t, "app", "SELECT pg_last_wal_replay_lsn()"))
+	must.Succeed(t, err)
+	end, err := pgdata.ParseLSN(p.sql(t, "SELECT pg_current_wal_flush_lsn()"))
+	must.Succeed(t, err)
+	d := Diverged{DataDir: p.dataDir("primary"), Primary: p.copies[1], Fork: fork}
+
+	first, err := pgdata.FindOldestEnded(t.Context(), d.DataDir, fork, end)
+	must.Succeed(t, err)
+	if want := p.sql(t, "SELECT xmin FROM pg_class WHERE relname = 'across'"); strconv.Itoa(int(first)) != want {
+		t.Fatalf("the oldest transaction after the fork is %d, want %s", first, want)
+	}
+	check := func(want ...string) {
+		t.Helper()
+		commits, err := d.FindLostCommits(t.Context(), first)
+		must.Succeed(t, err)
+		maps, err := d.FindInvalidMaps(t.Context())
+		must.Succeed(t, err)
+		var got []string
+		for _, f := range slices.Concat(commits, maps) {
+			got = append(got, f.Node+" "+f.File)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	check()
+	for _, file := range []string{"pg_xact/0000", "base/1/pg_filenode.map"} {
+		must.Succeed(t, os.WriteFile(p.dataDir("replica")+"/"+file, make([]byte, pageSize), 0o600))
+	}
+	check("replica pg_xact/0000", "replica base/1/pg_filenode.map")
+}
+
 func TestTruncationExplainsLaterSegments(t *testing.T) {
 	truncations := pgdata.Truncations{"5/9": pagesPerSegment + 7}
 	for pages, want := range map[Range]bool{

@@ -3,7 +3,6 @@
 package datacheck
 
 import (
-	"context"
 	"math"
 	"os"
 	"path/filepath"
@@ -38,10 +37,9 @@ func startPair(t *testing.T, checksums bool, prepare ...func(*pgserver.Server)) 
 	replica.Start(t, settings...)
 	p := &pair{servers: map[string]*pgserver.Server{"primary": primary, "replica": replica}}
 	for _, name := range []string{"primary", "replica"} {
-		probe := func(ctx context.Context, req ProbeRequest) ([]Contents, error) {
-			return Probe(ctx, p.dataDir(name), req)
-		}
-		p.copies = append(p.copies, Copy{Name: name, Connect: p.servers[name].Connect, Probe: probe})
+		c := filesIn(name, p.dataDir(name))
+		c.Connect = p.servers[name].Connect
+		p.copies = append(p.copies, c)
 	}
 	return p
 }

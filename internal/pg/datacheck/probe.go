@@ -2,9 +2,7 @@ package datacheck
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 )
 
@@ -22,8 +20,6 @@ type ProbeRequest struct {
 type Contents struct {
 	Size       int64 `json:"size"` // of the file in pages, or -1 if it is missing
 	HasOldPage bool  `json:"has_old_page"`
-	// Statuses is the whole file, and the only answer, if the request's only range names a file in pg_xact.
-	Statuses []byte `json:"statuses,omitempty"`
 }
 
 // Probe answers a request from the files in dataDir. What the disk cannot return counts as missing.
@@ -36,13 +32,6 @@ func Probe(ctx context.Context, dataDir string, req ProbeRequest) ([]Contents, e
 		return nil, err
 	}
 	defer r.close()
-	if len(req.Ranges) == 1 && statusFilePattern.MatchString(req.Ranges[0].File) {
-		statuses, err := r.readSmall(req.Ranges[0].File)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) && !isDiskError(err) {
-			return nil, err
-		}
-		return []Contents{{Statuses: statuses}}, nil
-	}
 	answers := make([]Contents, len(req.Ranges))
 	for i, pages := range req.Ranges {
 		if _, ok := parseRelationFile(pages.File); !ok {

@@ -103,8 +103,8 @@ func (r *reader) read(ctx context.Context, pages Range, visit func(number int64,
 }
 
 // readSmall returns a file that is no larger than one of pg_xact. After an error, it returns the part before it.
-func (r *reader) readSmall(file string) ([]byte, error) {
-	f, err := fsx.Open(filepath.Join(r.dataDir, file))
+func readSmall(dataDir, file string) ([]byte, error) {
+	f, err := fsx.Open(filepath.Join(dataDir, file))
 	if err != nil {
 		return nil, err
 	}

@@ -24,8 +24,9 @@ const internalError = "XX000"
 type Copy struct {
 	Name    string
 	Connect pgsession.Connector // as a superuser
-	// Probe calls [Probe] on the server's host.
-	Probe func(context.Context, ProbeRequest) ([]Contents, error)
+	// Probe and ReadWhole call [Probe] and [ReadWhole] on the server's host.
+	Probe     func(context.Context, ProbeRequest) ([]Contents, error)
+	ReadWhole func(ctx context.Context, files []string) ([][]byte, error)
 }
 
 // Server is the state of a running server.

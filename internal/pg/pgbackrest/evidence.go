@@ -10,12 +10,13 @@ import (
 // Cause is the kind of a [Suspicion].
 type Cause string
 
-// The first two concern the backups of a period, and the others one backup or one WAL file.
+// The first two concern the backups of a period, the third its WAL, and the others one backup or one WAL file.
 const (
-	DamagedSource Cause = "damaged_source"
-	FailedCheck   Cause = "failed_check"
-	DamagedBackup Cause = "damaged_backup"
-	DamagedWAL    Cause = "damaged_wal"
+	DamagedSource  Cause = "damaged_source"
+	FailedCheck    Cause = "failed_check"
+	DamagedPrimary Cause = "damaged_primary"
+	DamagedBackup  Cause = "damaged_backup"
+	DamagedWAL     Cause = "damaged_wal"
 )
 
 // Suspicion is one reason to distrust backups or WAL. Its times are Unix seconds, like those of backups.
@@ -117,6 +118,8 @@ func (e Evidence) decideSuspect(b Backup, ended int64) Backup {
 			b.Suspect = cmp.Or(b.Suspect, "it may have the damage that was found on "+s.Source)
 		case s.Cause == FailedCheck && s.covers(b, ended):
 			b.Suspect = cmp.Or(b.Suspect, "it may have the damage that a restore check found")
+		case s.Cause == DamagedPrimary && s.outlasts(b.Start) && (b.LaterDamage.Cause == "" || s.Since < b.LaterDamage.Since):
+			b.LaterDamage = s
 		}
 	}
 	for _, file := range e.DamagedWAL(b.Repo, b.Archive) {
@@ -135,5 +138,7 @@ func (e Evidence) decideSuspect(b Backup, ended int64) Backup {
 // covers reports whether a backup may have read the source during the period.
 func (s Suspicion) covers(b Backup, ended int64) bool {
 	mayBeSource := s.Source == "" || b.Source == "" || s.Source == b.Source
-	return mayBeSource && ended > s.Since && (s.At == 0 || b.Start.Unix() < s.At)
+	return mayBeSource && ended > s.Since && s.outlasts(b.Start)
 }
+
+func (s Suspicion) outlasts(t time.Time) bool { return s.At == 0 || t.Unix() < s.At }

@@ -54,6 +54,8 @@ type Backup struct {
 	Unrestorable bool
 	// DamagedWAL is the first damaged WAL file since the backup's start.
 	DamagedWAL string
+	// LaterDamage is the first period since then in which a damaged primary may have written the WAL.
+	LaterDamage Suspicion
 }
 
 // IsSuspect reports whether a restore should prefer another backup.

@@ -39,6 +39,9 @@ server.controldata = lambda: dict(map(str.strip, line.split(':', 1)) for line in
 Path('data/postgresql.conf').write_text(f"unix_socket_directories='{top}'\nlisten_addresses=''\nfsync=off\nautovacuum=off\n")
 try:
     control('start', 'promote', 'stop')
+    for number in range(0x10, 0x30):  # some of these empty segments precede the others in the directory
+        with open('data/pg_wal/0000000100000000%08X' % number, 'wb') as preallocated:
+            preallocated.truncate(16 << 20)
     assert may_rewind(2), 'a primary without commits'
     control('start', 'stop')
     assert may_rewind(2), 'a standby without commits'
