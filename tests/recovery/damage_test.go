@@ -146,6 +146,7 @@ func (d *damageTrial) restoreDocuments(t *testing.T, step api.NextStep) {
 	}
 	d.runCommand(t, api.NextStep{Action: api.StepRun, Node: step.Node, Command: string(restoreCommand.Find(advice))})
 	schema := d.Query(t, step.Node, "SELECT quote_ident(max(nspname)) FROM pg_namespace WHERE nspname LIKE 'restored%'")
-	d.Query(t, step.Node, "TRUNCATE documents; INSERT INTO documents TABLE "+schema+".documents")
+	// The concatenation decompresses the values, so that they return to the TOAST table.
+	d.Query(t, step.Node, "TRUNCATE documents; INSERT INTO documents SELECT id, body || '' FROM "+schema+".documents")
 	d.MustRun(t, step.Node, "recover", "data", "--yes")
 }

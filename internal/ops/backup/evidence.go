@@ -47,7 +47,8 @@ func (m *Manager) tryRecordEvidence(ctx context.Context, found pgbackrest.Eviden
 // recordDamagedSource extends the stored period of a damaged node to its new backup. The cluster may be lost before the repair.
 func (m *Manager) recordDamagedSource(ctx context.Context, b pgbackrest.Backup) {
 	w := m.n.World()
-	open := slices.DeleteFunc(integrity.OpenPeriods(w.Data, w.View.Leader), func(s pgbackrest.Suspicion) bool { return s.Source != b.Source })
+	isUnrelated := func(s pgbackrest.Suspicion) bool { return !b.MayDependOn(s.Source) }
+	open := slices.DeleteFunc(integrity.OpenPeriods(w.Data, w.View.Leader), isUnrelated)
 	m.tryRecordEvidence(ctx, open.Dated(b.Start.Add(time.Second)))
 }
 

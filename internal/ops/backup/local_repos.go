@@ -500,6 +500,10 @@ func (e nodeEngine) Backup(ctx context.Context, repo int, full bool, progress pg
 		return err
 	}
 	e.Blocks, e.ArchiveTimeout = e.b.canUseBlocks(ctx), archiveTimeout(size)
+	e.Primary = e.Source
+	if primary != nil {
+		e.Primary = primary.Host
+	}
 	if primary != nil && primary.CopyFiles {
 		e.Source = primary.Host
 	}

@@ -20,10 +20,14 @@ var (
 	scanTask     = node.Task[scanRequest, scanResult]{Name: "scan-data"}
 	progressTask = node.Task[node.None, int64]{Name: "scan-data-progress", Timeout: 5 * time.Second}
 	probeTask    = node.Task[datacheck.ProbeRequest, []datacheck.Contents]{Name: "probe-data"}
-	wholeTask    = node.Task[[]string, [][]byte]{Name: "read-small-files"}
+	wholeTask    = node.Task[wholeRequest, [][]byte]{Name: "read-small-files"}
 	// compareTask is a scan that does not wait for another one, which may take days.
 	compareTask = node.Task[scanRequest, scanResult]{Name: "compare-data"}
 )
+
+type wholeRequest struct {
+	Files []string `json:"files"`
+}
 
 // scanRequest has the fields of [datacheck.Scan].
 type scanRequest struct {
@@ -69,8 +73,8 @@ func registerTasks(n *node.Node) {
 		return findTruncatedHere(ctx, n, req)
 	})
 	progressTask.Register(n, func(context.Context, node.None) (int64, error) { return local.bytes.Load(), nil })
-	wholeTask.Register(n, func(_ context.Context, files []string) ([][]byte, error) {
-		return datacheck.ReadWhole(n.Config.Postgres.DataDir, files)
+	wholeTask.Register(n, func(_ context.Context, req wholeRequest) ([][]byte, error) {
+		return datacheck.ReadWhole(n.Config.Postgres.DataDir, req.Files)
 	})
 	probeTask.Register(n, func(ctx context.Context, req datacheck.ProbeRequest) ([]datacheck.Contents, error) {
 		share := pace.Unlimited
@@ -93,7 +97,9 @@ func CopyOn(n *node.Node, m cluster.Member) datacheck.Copy {
 		Probe: func(ctx context.Context, req datacheck.ProbeRequest) ([]datacheck.Contents, error) {
 			return probeTask.RunOn(ctx, n, m, req)
 		},
-		ReadWhole: func(ctx context.Context, files []string) ([][]byte, error) { return wholeTask.RunOn(ctx, n, m, files) },
+		ReadWhole: func(ctx context.Context, files []string) ([][]byte, error) {
+			return wholeTask.RunOn(ctx, n, m, wholeRequest{files})
+		},
 	}
 }
 

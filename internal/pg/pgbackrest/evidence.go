@@ -135,9 +135,15 @@ func (e Evidence) decideSuspect(b Backup, ended int64) Backup {
 	return b
 }
 
+// MayDependOn reports whether a node's damage can reach the backup. A replica's backup takes the names and sizes of the files from the
+// primary, and so lacks what is truncated or missing there.
+func (b Backup) MayDependOn(node string) bool {
+	return b.Primary == "" || node == b.Primary || node == b.Source
+}
+
 // covers reports whether a backup may have read the source during the period.
 func (s Suspicion) covers(b Backup, ended int64) bool {
-	mayBeSource := s.Source == "" || b.Source == "" || s.Source == b.Source
+	mayBeSource := s.Source == "" || b.MayDependOn(s.Source)
 	return mayBeSource && ended > s.Since && s.outlasts(b.Start)
 }
 

@@ -14,15 +14,17 @@ func TestEvidenceMarksBackups(t *testing.T) {
 	var backups []Backup
 	for i, source := range []string{"n2", "n2", "n1", "n1", "", "n2"} { // a runs from 10 to 15, b from 20 to 25, and so on
 		file := Segment{1, 0, uint32(2 * i)}
-		backups = append(backups, Backup{Label: string(rune('a' + i)), Repo: 1, Source: source, From: file, To: file,
+		backups = append(backups, Backup{Label: string(rune('a' + i)), Repo: 1, Source: source, Primary: source, From: file, To: file,
 			Start: time.Unix(int64(10*i+10), 0), Stop: time.Unix(int64(10*i+15), 0)})
 	}
+	backups[0].Primary = "n3"
 	backups[2].DependsOn = []string{"b"}
 	for name, tc := range map[string]struct {
 		Suspicion
 		want string
 	}{
 		"a damaged node":               {Suspicion{Cause: DamagedSource, Source: "n2", Since: 15}, "bcef"},
+		"the primary of a replica":     {Suspicion{Cause: DamagedSource, Source: "n3"}, "ae"},
 		"a repaired node":              {Suspicion{Cause: DamagedSource, Source: "n2", Since: 15, At: 45}, "bc"},
 		"a repair during a backup":     {Suspicion{Cause: DamagedSource, Source: "n2", Since: 61, At: 62}, "f"},
 		"a failed check":               {Suspicion{Cause: FailedCheck, Source: "n1", At: 50}, "cd"},

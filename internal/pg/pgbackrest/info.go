@@ -46,8 +46,8 @@ type Backup struct {
 	Damaged bool
 	// Blocks is true for a block incremental backup; see [SupportsBlocks].
 	Blocks bool
-	// Source is [Runner.Source]; empty for backups of older versions.
-	Source string
+	// Source and Primary are those of [Runner]; empty for backups of older versions.
+	Source, Primary string
 
 	// [Evidence.Mark] sets the rest. Suspect is the reason to distrust the backup, and Unrestorable means that its files are damaged.
 	Suspect      string
@@ -136,7 +136,7 @@ func ParseInfo(data []byte) (Info, error) {
 			Label: b.Label, Repo: b.Database.Repo, Full: b.Type == "full", DependsOn: b.Reference,
 			Start: time.Unix(b.Timestamp.Start, 0).UTC(), Stop: time.Unix(b.Timestamp.Stop, 0).UTC(),
 			Size: b.Info.Size, StoredSize: b.Info.Repository.Delta, Damaged: b.Error, Blocks: b.Info.Repository.SizeMap > 0,
-			Source: b.Annotation[sourceAnnotation],
+			Source: b.Annotation[sourceAnnotation], Primary: b.Annotation[primaryAnnotation],
 		}
 		if b.LSN.Stop != "" {
 			var err error
@@ -217,8 +217,11 @@ func parseVerify(text string) error {
 		Message: "the repository has damaged files (" + strings.Join(bad, ", ") + "): make a full backup, and check the repository's disk"}
 }
 
-// sourceAnnotation is the backup annotation that holds [Runner.Source].
-const sourceAnnotation = "pgha-source"
+// These annotations of a backup hold [Runner.Source] and [Runner.Primary].
+const (
+	sourceAnnotation  = "pgha-source"
+	primaryAnnotation = "pgha-primary"
+)
 
 // Damage describes the page checksum errors in a backup.
 type Damage struct {

@@ -64,8 +64,8 @@ type Runner struct {
 	User *syscall.Credential
 	// Command creates the process as the PostgreSQL user, in PostgreSQL's sandbox. If it is nil, User applies.
 	Command func(ctx context.Context, path string, args ...string) *exec.Cmd
-	// Source is the node whose files [Runner.Backup] reads. It is stored with the backup.
-	Source string
+	// Source is the node whose files [Runner.Backup] reads. It is stored with the backup, as is the primary.
+	Source, Primary string
 	// LabelZone is the offset from UTC in the labels of [Runner.Backup], unless the repository has later labels.
 	LabelZone time.Duration
 	// Blocks makes [Runner.Backup] store only the changed parts of files; see [SupportsBlocks].
@@ -130,6 +130,9 @@ func (r Runner) Backup(ctx context.Context, repo int, full bool, progress Progre
 	}
 	if r.Source != "" {
 		args = append(args, "--annotation="+sourceAnnotation+"="+r.Source)
+	}
+	if r.Primary != "" {
+		args = append(args, "--annotation="+primaryAnnotation+"="+r.Primary)
 	}
 	if r.Blocks {
 		args = append(args, fmt.Sprintf("--repo%d-block", repo))
