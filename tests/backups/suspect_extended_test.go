@@ -59,7 +59,8 @@ func (r *testRig) restoreWithDamagedPrimary(t *testing.T, primary, _ string) {
 	r.MustRun(t, primary, "doctor", "--data")
 	clustertest.Must(t, os.Truncate(r.RelationFile(t, primary, "cold"), 3*8192))
 	r.MustFail(t, primary, []string{"doctor", "--data"}, primary+": DAMAGED")
-	if out := r.MustRun(t, primary, "restore", "--to", "latest", "--yes"); !strings.Contains(out, primary+" lost pages or commits") {
-		t.Errorf("the restore does not warn about the WAL:\n%s", out)
+	out, err := r.Host(primary).Command(timeoutCtx(t, waitTimeout), r.Binary(), "restore", "--to", "latest", "--yes").CombinedOutput()
+	if err != nil || !strings.Contains(string(out), primary+" lost pages or commits") {
+		t.Errorf("want a restore that warns about the WAL, got %v:\n%s", err, out)
 	}
 }

@@ -100,6 +100,9 @@ func (m *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 		return out, cluster.Errorf(cluster.CodeConflict, "%s is in progress on %s: follow or cancel it with pgha operation",
 			busy, m.n.Config.Name)
 	}
+	if unfit := m.n.ProblemsOf(api.CodePatroniUnfit); len(unfit) > 0 {
+		return out, cluster.Errorf(cluster.CodeConflict, "a restore restarts Patroni on %s: %s", m.n.Config.Name, unfit[0])
+	}
 	out.Empty = isEmptyData(m.n.Config.Postgres.DataDir)
 	if err := m.host.CheckMounted(); err != nil {
 		return out, err
