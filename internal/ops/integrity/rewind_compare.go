@@ -82,7 +82,7 @@ func (g *RewindGuard) addComparison(ctx context.Context, q *launcherQuestion) er
 	}
 	g.pending = nil
 	if c.silence != nil {
-		return fmt.Errorf("the files must be compared with those of the primary: %w", c.silence)
+		return fmt.Errorf("the files must be compared with those of the primary (pgha doctor tests the path to it): %w", c.silence)
 	}
 	q.Held = c.isUnexplained
 	if len(c.losses) == 0 {
