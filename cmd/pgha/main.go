@@ -17,6 +17,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
+	"pgha/internal/base/host"
 	"pgha/internal/lab/netlab"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -25,6 +26,7 @@ import (
 
 func main() {
 	netlab.RunIfInit() // does not return in a lab host's init process
+	host.DisableDefaultProxy()
 	os.Exit(run(os.Args))
 }
 

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/host"
 )
 
 const sendTimeout = 10 * time.Second
@@ -60,7 +61,7 @@ func sendHTTP(ctx context.Context, t api.NotifyTarget, config *tls.Config, m api
 		return outcome{failure: "the request cannot be built: remove the target and add it again", limited: true}
 	}
 	transport := &http.Transport{
-		TLSClientConfig: config, TLSHandshakeTimeout: sendTimeout, Proxy: http.ProxyFromEnvironment, MaxResponseHeaderBytes: 64 << 10,
+		TLSClientConfig: config, TLSHandshakeTimeout: sendTimeout, Proxy: host.Proxy, MaxResponseHeaderBytes: 64 << 10,
 		OnProxyConnectResponse: func(_ context.Context, _ *url.URL, _ *http.Request, r *http.Response) error {
 			if r.StatusCode != http.StatusOK {
 				return proxyError(r.StatusCode)
