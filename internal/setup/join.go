@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"strconv"
 	"strings"
 	"time"
@@ -137,9 +138,11 @@ func (s *Setup) joinCluster(ctx context.Context, o JoinOptions, tok cluster.Toke
 	return s.startNode(ctx, func(ctx context.Context) (api.Status, error) { return s.waitJoined(ctx, o.Role) }, report)
 }
 
-// retryOptions limits retries to the remainder of o.Wait.
+// retryOptions limits retries to the remainder of o.Wait, and connects from the node's address.
 func (s *Setup) retryOptions(o JoinOptions) cluster.JoinOptions {
 	retry := cluster.JoinOptions{RetryTimeout: o.Wait, WaitForCluster: o.Wait > 0, Progress: func(step string) { s.Progress("%s", step) }}
+	own, _ := netip.ParseAddr(o.Address) // nodeConfig reports an invalid one
+	retry.Dial = host.DialPreferring(own)
 	if retry.WaitForCluster {
 		retry.RetryTimeout = max(o.Wait-time.Since(o.started), time.Second) // 0 would select the default
 	}

@@ -165,6 +165,13 @@ func (j *joiner) tryAddr(ctx context.Context, addr string) (JoinResponse, error)
 	if err := j.checkHello(hello, addr, sent, time.Since(start)); err != nil {
 		return JoinResponse{}, err
 	}
+	if hello.APIAddr != "" && hello.APIAddr != addr { // a name, a load balancer or a forwarded port
+		addr = hello.APIAddr
+		if err := doRequest(ctx, c, http.MethodGet, addr, PathHello, nil, &Hello{}); err != nil {
+			return JoinResponse{}, newError(CodeUnreachable, "%s has the address %s, which does not answer this host (%s); %s",
+				hello.Node, addr, err, natRemedy)
+		}
+	}
 	if j.req == nil {
 		req, err := j.build(hello)
 		if err != nil {

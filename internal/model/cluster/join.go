@@ -37,6 +37,8 @@ type Hello struct {
 	PGMajor     int       `json:"pg_major"` // 0 if unknown
 	CanSign     bool      `json:"signs"`    // false on a witness, which cannot admit members
 	Time        time.Time `json:"time"`
+	// APIAddr is the address under which the other members know this one. Versions up to 0.5.0 omit it.
+	APIAddr string `json:"api_addr,omitempty"`
 	// ExtensionPackages is the setting of that name.
 	ExtensionPackages []string `json:"extension_packages,omitempty"`
 	// Waiting means that the host is not a member yet and is waiting for the cluster's bootstrap.
@@ -260,6 +262,14 @@ func decideToken(f joinFacts, req JoinRequest) error {
 		return newError(CodeTokenName, "the token %s is for the node %s, not for %s", f.token.ID, f.token.Name, req.Name)
 	}
 	return nil
+}
+
+// natRemedy ends the refusal of a join through NAT.
+const natRemedy = "members must reach each other's addresses without NAT: add a route or a tunnel, and join again (pgha help networks)"
+
+func natError(node string, remote netip.Addr, req JoinRequest) error {
+	return newError(CodeConflict, "%s has the address %s, but its request to %s arrives from %s; %s",
+		req.Name, req.Addr, node, remote, natRemedy)
 }
 
 func formatTokenUses(r tokenRecord) string {

@@ -50,6 +50,8 @@ type Server struct {
 	Trust      func() ([]byte, error)     // optional; ca.crt, which may hold more than CA's certificate
 	Key        func() (SealingKey, error) // nil on a witness
 	Membership Membership
+	// APIAddr, if set, is this member's address and port. A join must then go to it directly, from the new member's own address.
+	APIAddr string
 	// Replace removes a permanently lost member in favor of a joining node. It returns an [*Error] if the old member may still be
 	// alive or the cluster still needs it. If nil, replacements are refused.
 	Replace func(context.Context, Replacement) error
@@ -85,7 +87,7 @@ func (s *Server) log() *slog.Logger {
 func (s *Server) Hello() Hello {
 	return Hello{
 		ClusterID: s.Identity.ID, ClusterName: s.Identity.Name, Node: s.Node, Version: s.Version,
-		PGMajor: s.pgMajor(), CanSign: s.canSign(), Time: s.now().UTC(),
+		PGMajor: s.pgMajor(), CanSign: s.canSign(), Time: s.now().UTC(), APIAddr: s.APIAddr,
 	}
 }
 
@@ -228,6 +230,9 @@ func (s *Server) tryJoin(
 		if err := s.CheckAdmission(ctx, self, v.token.Replaces); err != nil {
 			return JoinResponse{}, false, err
 		}
+	}
+	if s.APIAddr != "" && remote != req.Addr.Unmap() {
+		return JoinResponse{}, false, natError(s.Node, remote, req)
 	}
 	if action == joinReplace {
 		if s.Replace == nil {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 )
@@ -190,7 +191,7 @@ func (d Discovery) SecretFor(role cluster.NodeRole) *cluster.SharedSecret {
 func (d Discovery) probeHost(ctx context.Context, n config.PlannedNode) probeResult {
 	var connected atomic.Bool
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, network, addr)
+		conn, err := host.DialPreferring(d.Self.Address)(ctx, network, addr)
 		if err == nil {
 			connected.Store(true)
 		}

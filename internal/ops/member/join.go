@@ -3,6 +3,7 @@ package member
 import (
 	"context"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -56,6 +57,7 @@ func (m *Manager) serveJoin(w http.ResponseWriter, r *http.Request) {
 		s := m.n.State
 		m.server = &cluster.Server{
 			Store: store, Identity: s.Identity(), Node: m.n.Config.Name,
+			APIAddr: netip.AddrPortFrom(m.n.Config.Address, m.n.Config.Ports.API).String(),
 			Version: api.Version, PGMajor: m.n.Config.PGMajor,
 			Membership: m, Replace: m.replace, CheckAdmission: m.checkJoin, OnMember: m.Admit,
 			KnownMembers: func() []cluster.Member { return m.n.World().Members }, Log: m.host.Log.With("component", "join"),
