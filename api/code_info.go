@@ -89,5 +89,6 @@ func (c CodeInfo) title(title string) CodeInfo     { c.Title = title; return c }
 func (c CodeInfo) outage() CodeInfo                { c.Class = ClassOutage; return c }
 func (c CodeInfo) redundancy() CodeInfo            { c.Class = ClassRedundancy; return c }
 func (c CodeInfo) restart() CodeInfo               { c.Class = ClassRestart; return c }
+func (c CodeInfo) application() CodeInfo           { c.Class = ClassApplication; return c }
 func (c CodeInfo) check(id string) CodeInfo        { c.Check = id; return c }
 func (c CodeInfo) alerts(names ...string) CodeInfo { c.Alerts = names; return c }

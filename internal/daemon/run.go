@@ -37,6 +37,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 	tuneRuntime(false)
 	// Apply the firewall before opening any listener.
 	d.firewall.Reconcile(ctx)
+	d.firewall.RouteFromOwnAddress(ctx)
 	if d.Config.Role == cluster.RoleData {
 		err = d.keeper.Install(ctx, gatekeeper.Host{
 			Log: d.opts.Log, Owners: d.owners, Watcher: d.watcher, Programs: d.programs, Holds: &d.holds,

@@ -240,7 +240,7 @@ func checkSwitchoverAndBack(e testEnv) {
 	}
 }
 
-// checkSecondAddress simulates a router assigning n2 a second address, which becomes its source address.
+// checkSecondAddress simulates a router assigning n2 a second address, which the kernel prefers as the source.
 func checkSecondAddress(e testEnv) {
 	const extraAddr = "fd00:123::99/64"
 	ip := func(args ...string) {
@@ -249,16 +249,11 @@ func checkSecondAddress(e testEnv) {
 		e.must(err)
 	}
 	ip("address", "add", extraAddr, "dev", "eth0", "nodad")
-	e.until("n2 to say so", func() error {
-		p := e.run("n2", "status")
-		remedy := "ip address change " + extraAddr + " dev eth0 preferred_lft 0"
-		if p.code == 0 || !strings.Contains(p.stdout, remedy) {
-			return fmt.Errorf("exit status %d: %s", p.code, p.stdout)
-		}
-		return nil
+	e.until("a new session from n2 on the primary", func() error {
+		_, err := e.bed.Pgha(e.waitCtx(), "n2", "psql", "-X", "-c", "SELECT txid_current()")
+		return err
 	})
-	ip("address", "change", extraAddr, "dev", "eth0", "preferred_lft", "0")
-	e.awaitHealthy("n2")
+	checkSwitchoverAndBack(e) // replication connects again
 	ip("address", "del", extraAddr, "dev", "eth0")
 	e.awaitHealthy("n1")
 }

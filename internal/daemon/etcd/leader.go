@@ -48,8 +48,6 @@ func (d *LeaderDuties) run(ctx context.Context) error {
 }
 
 func (d *LeaderDuties) runPass(ctx context.Context) error {
-	d.local.Problem(api.CodeSourceAddress,
-		checkSourceAddr(cluster.Member{Role: d.local.Config.Role, Addr: d.local.Config.Address}, d.local.World().Members))
 	srv := d.local.Server()
 	store, err := d.local.Store()
 	if srv == nil || err != nil {

@@ -1,5 +1,6 @@
 // Package perimeter manages a node's host firewall. It allows the sources that the member list and the settings name, restores
-// the rules after outside changes, and changes the firewall settings of all nodes.
+// the rules after outside changes, and changes the firewall settings of all nodes. It also makes the node connect from the
+// address that the other firewalls allow, and reports local containers that its own firewall blocks.
 //
 // Invariants:
 //

@@ -3,6 +3,7 @@ package perimeter
 import (
 	"context"
 	"net/http"
+	"slices"
 
 	"pgha/api"
 	"pgha/internal/base/schedule"
@@ -29,13 +30,17 @@ func (f *Firewall) Feature(addUFWRule func(context.Context) error) ops.Feature {
 				func(w http.ResponseWriter, r *http.Request) { api.Reply(w, f.clusterView(r.Context()), nil) }),
 			node.Operator.Allow("POST "+api.PathFirewall+"/plan", api.Answers(f.servePlan)),
 		},
-		Tasks: f.registerTasks,
-		Loops: ops.Loops{"watch firewall": f.Watch},
+		Tasks:     f.registerTasks,
+		Loops:     ops.Loops{"watch firewall": f.Watch},
+		DataLoops: ops.Loops{"watch containers": f.watchContainers},
 		Jobs: []schedule.Job{
 			{Name: "follow a firewall trial", While: f.hasTrial, Every: trialCheckInterval, Run: f.followTrial},
 			{Name: "scan sshd and other firewalls", While: f.hasTable, Every: hostScanInterval, Run: f.runScan},
 			{Name: "follow ufw", While: f.hasTable, Every: ufwCheckInterval, Run: follower.run},
+			{Name: "check the source address", Every: sourceCheckInterval, Run: f.runSourceCheck},
 		},
-		Report: func(_ context.Context, r *api.Report) { r.Conditions = append(r.Conditions, f.Conditions()...) },
+		Report: func(_ context.Context, r *api.Report) {
+			r.Conditions = slices.Concat(r.Conditions, f.Conditions(), f.containerConditions())
+		},
 	}
 }

@@ -60,6 +60,7 @@ type Firewall struct {
 	sshInputs      string // see describeSSHInputs
 	sshDetectedAt  time.Time
 	otherFirewalls []firewall.Other
+	containers     []containerNetwork
 	writeCounts    map[string]uint64 // by reason
 	driftRepairs   []time.Time       // within driftWindow
 	lastRollback   string            // how the last trial ended, unless it was confirmed

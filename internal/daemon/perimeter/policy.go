@@ -81,17 +81,7 @@ func buildPolicy(in policyInput) (firewall.Policy, error) {
 	if in.role == cluster.RoleData && !in.ports.Has(s.DirectPort) && !slices.Contains(in.sshPorts, s.DirectPort) {
 		p.Ports.Direct = s.DirectPort
 	}
-	for _, m := range in.world.Members {
-		p.Members = append(p.Members, m.Addr)
-	}
-	if len(in.world.Members) == 0 { // first start: the member list is not readable yet
-		p.Members = append(p.Members, in.address)
-		for _, u := range in.initialCluster {
-			if a, err := peerAddr(u); err == nil && a != in.address {
-				p.Members = append(p.Members, a)
-			}
-		}
-	}
+	p.Members = memberAddrs(in.world, in.address, in.initialCluster)
 	if p.Mode == config.FirewallHost {
 		p.SSH, p.Managers = in.sshPorts, in.settings.Managers
 		if len(in.graceAddrs) > 0 {
@@ -108,6 +98,22 @@ func buildPolicy(in policyInput) (firewall.Policy, error) {
 		p.Extra = append(p.Extra, e)
 	}
 	return p, errors.Join(errs...)
+}
+
+// memberAddrs returns the addresses of all members, including own.
+func memberAddrs(w node.World, own netip.Addr, initialCluster map[string]string) (out []netip.Addr) {
+	for _, m := range w.Members {
+		out = append(out, m.Addr)
+	}
+	if len(w.Members) == 0 { // first start: the member list is not readable yet
+		out = append(out, own)
+		for _, u := range initialCluster {
+			if a, err := peerAddr(u); err == nil && a != own {
+				out = append(out, a)
+			}
+		}
+	}
+	return out
 }
 
 // formerAddrs returns the addresses of former members, plus others, without the addresses of current members.

@@ -61,8 +61,8 @@ type BypassLease struct {
 // RenewBypass sets the lease. If layout is not nil, it also rewrites the table. Translated sessions continue, because it is one batch.
 func (k *Kernel) RenewBypass(ctx context.Context, layout *BypassLayout, lease BypassLease) error {
 	return k.transaction(ctx, func(l *nftConn) error {
-		if filtered, err := l.hasOtherInputFilter(); err != nil || filtered {
-			lease.Untracked.Ports = nil // a stateful firewall would drop untracked replies
+		if needed, err := l.othersNeedTracking(); err != nil || needed {
+			lease.Untracked.Ports = nil
 		}
 		if layout != nil {
 			k.holdNAT(*layout)
@@ -159,11 +159,14 @@ func bypassSet(name string) *nftables.Set {
 	return &nftables.Set{Table: bypassTable, Name: name, KeyType: nftables.TypeInetService, HasTimeout: true}
 }
 
-func (n *nftConn) hasOtherInputFilter() (bool, error) {
+// othersNeedTracking reports whether another program's rules may depend on connection tracking. A stateful firewall would drop untracked
+// replies, and masquerading would not return them to a container.
+func (n *nftConn) othersNeedTracking() (bool, error) {
 	legacy, _ := os.ReadFile("/proc/self/net/ip_tables_names") // missing without iptables-legacy
 	chains, err := n.nft.ListChains()
 	return len(legacy) > 0 || slices.ContainsFunc(chains, func(c *nftables.Chain) bool {
-		return c.Hooknum != nil && *c.Hooknum == *nftables.ChainHookInput && !strings.HasPrefix(c.Table.Name, "pgha")
+		filters := c.Hooknum != nil && (*c.Hooknum == *nftables.ChainHookInput || *c.Hooknum == *nftables.ChainHookForward)
+		return (filters || c.Type == nftables.ChainTypeNAT) && !strings.HasPrefix(c.Table.Name, "pgha")
 	}), err
 }
 

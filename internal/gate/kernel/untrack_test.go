@@ -45,3 +45,17 @@ func checkUntracked(t *testing.T, server netip.Addr) {
 		t.Errorf("the rules for every packet depend on the members:\n%s\n%s", withOne, withMany)
 	}
 }
+
+func TestContainerRulesKeepTracking(t *testing.T) {
+	h := newHost(t)
+	server := netip.MustParseAddr("10.9.0.1")
+	lease := BypassLease{Untracked: BypassPorts{Ports: []uint16{testPort}, For: longTTL}}
+	for _, chain := range []string{"type nat hook postrouting priority 100", "type filter hook forward priority 0"} {
+		nft(t, h.ns, "add table ip containers { chain rules { "+chain+"; }; }")
+		must.Succeed(t, h.k.RenewBypass(t.Context(), &BypassLayout{Server: server, Members: []netip.Addr{server}}, lease))
+		if set := nft(t, h.ns, "list set inet pgha_bypass untracked"); strings.Contains(set, "elements") {
+			t.Errorf("with a chain of %s: %s", chain, set)
+		}
+		nft(t, h.ns, "delete table ip containers")
+	}
+}

@@ -122,6 +122,15 @@ type Policy struct {
 	Mark bool `json:",omitempty"`
 }
 
+// NamesClients reports whether the operator has admitted or denied any client in a network to the read-write port.
+func (p Policy) NamesClients(network netip.Prefix) bool {
+	names := func(r CustomRule) bool {
+		fromNetwork := len(r.From) == 0 || slices.ContainsFunc(r.From, network.Overlaps)
+		return fromNetwork && r.Proto == ProtoTCP && r.Ports.contains(p.Ports.ReadWrite)
+	}
+	return p.Mode == ModeOff || slices.ContainsFunc(p.Clients, network.Overlaps) || slices.ContainsFunc(p.Extra, names)
+}
+
 // Validate reports everything that is wrong with the policy, joined into one
 // error. A policy with ModeOff needs nothing else.
 func (p Policy) Validate() error {

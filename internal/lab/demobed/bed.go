@@ -28,6 +28,8 @@ const Memory = "512MB"
 // Bed builds and controls a cluster in a lab. It is safe for concurrent use.
 type Bed struct {
 	Lab *netlab.Lab
+	// DaemonEnv has further variables for the commands of Start. Set it before the first one.
+	DaemonEnv []string
 
 	bin     string
 	dir     string
@@ -82,6 +84,7 @@ func (b *Bed) Start(ctx context.Context, host string, args ...string) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("find end of output file: %w", err), out.Close(), stderr.Close())
 	}
+	cmd.Env = append(cmd.Env, b.DaemonEnv...)
 	cmd.Stdout, cmd.Stderr = out, stderr
 	if err := cmd.Start(); err != nil {
 		return errors.Join(fmt.Errorf("start pgha %s on %s: %w", strings.Join(args, " "), host, err), out.Close(), stderr.Close())

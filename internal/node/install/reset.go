@@ -18,6 +18,7 @@ import (
 	"pgha/internal/gate/kernel"
 	"pgha/internal/host/firewall"
 	"pgha/internal/host/harden"
+	"pgha/internal/host/srcroute"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/patroni"
 	"pgha/supervisor"
@@ -101,9 +102,9 @@ func stopDaemonByLock(ctx context.Context, p config.Paths) error {
 	return supervisor.Terminate(ctx, pid, syscall.SIGTERM, 3*time.Minute)
 }
 
-// removeTables deletes pgha's nftables tables. PostgreSQL must be stopped.
+// removeTables deletes pgha's nftables tables and its routing table. PostgreSQL must be stopped.
 func removeTables(ctx context.Context) error {
-	return errors.Join(RemoveFirewall(ctx), removeGate(ctx))
+	return errors.Join(RemoveFirewall(ctx), removeGate(ctx), srcroute.Remove())
 }
 
 // RemoveFirewall deletes the firewall's nftables table.
