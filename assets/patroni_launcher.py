@@ -26,6 +26,8 @@ one node only. Patroni also leaves Nagle's algorithm on, so the second packet of
 40 ms for an ACK. Four writes precede a promotion.
 """
 import contextlib
+import dis
+import functools
 import glob
 import importlib.util
 import inspect
@@ -470,7 +472,8 @@ def keep_slots_in_maintenance() -> None:
     """Keeps the permanent slots of a node with the tag nofailover. Patroni drops them because it
     takes the tag as final, but a node in maintenance can become the primary right afterwards."""
     from patroni.dcs import Cluster
-    name = '_get_permanent_slots' if hasattr(Cluster, '_get_permanent_slots') else 'get_replication_slots'
+    from patroni.version import __version__
+    name = '_get_permanent_slots' if version_of(__version__) >= (3, 2, 0) else 'get_replication_slots'
     original = getattr(Cluster, name)
     signature = inspect.signature(original)
 
@@ -960,6 +963,7 @@ class Patch(NamedTuple):
     install: Union[Callable[[], None], str]  # a function of this file, or 'module.function'
     drawback: str = ''  # what Patroni does without an optional patch; empty if Patroni must not start without it
     before: Optional[tuple] = None  # the first version of Patroni that does not need it
+    uses: str = ''  # each private Class.attribute that it uses without replacing it
 
     @property
     def name(self) -> str:
@@ -973,46 +977,58 @@ PATCHES = (
     Patch(shorten_poll_intervals, SLOWER),
     Patch(enable_tcp_nodelay, SLOWER),
     Patch(speed_up_postmaster_start, SLOWER),
-    Patch(skip_redundant_writes, 'writes more than it has to', before=(3, 1, 0)),
+    Patch(skip_redundant_writes, 'writes more than it has to', before=(3, 1, 0), uses='AbstractDCS._last_status'),
     Patch(allow_distant_primary, 'may time out on a primary in another site'),
-    Patch(preload_query_statistics, 'creates clusters without query statistics'),
+    Patch(preload_query_statistics, 'creates clusters without query statistics', uses='Bootstrap._postgresql'),
     Patch(patch_postmaster_environment, 'starts PostgreSQL without its environment'),
-    Patch('pgha_parameters.install', 'omits parameters that are newer than itself'),
+    Patch('pgha_parameters.install', 'omits parameters that are newer than itself',
+          uses='ConfigHandler._postgresql ConfigHandler._server_parameters'),
     Patch('pgha_slots.pause_after_failed_login', 'retries a failed login without a pause'),
     Patch('pgha_keepalive.install', 'needs a TLS handshake for each health check'),
-    Patch(patch_sync_replication),
-    Patch(replace_empty_standby_names),
-    Patch(keep_clients_slots),
+    Patch('pgha_dns.install', 'waits for DNS at its start'),
+    Patch(patch_sync_replication,
+          uses='SyncHandler._postgresql SyncHandler._primary_flush_lsn SyncHandler._synchronous_standby_names '
+               'ConfigHandler._server_parameters'),
+    Patch(replace_empty_standby_names,
+          uses='ConfigHandler._postgresql ConfigHandler._postgresql_conf ConfigHandler._server_parameters Ha._async_executor '
+               'Postgresql._query'),
+    Patch(keep_clients_slots, uses='SlotsHandler._postgresql SlotsHandler._replication_slots SlotsHandler._schedule_load_slots'),
     Patch(advance_wal_at_promotion),
     Patch(keep_slots_in_maintenance),
     Patch(copy_failover_slots),
-    Patch(keep_rolled_back_wal),
+    Patch(keep_rolled_back_wal, uses='Ha._rewind Rewind._postgresql'),
     Patch(skip_base_backup_recovery),
     Patch(require_acknowledged_commits),
     Patch(guard_leader_key),
-    Patch(patch_tablespace_mapping),
-    Patch(tolerate_clock_steps),
+    Patch(patch_tablespace_mapping, uses='Bootstrap._postgresql'),
+    Patch(tolerate_clock_steps, uses='PostmasterProcess._is_postmaster_process PostmasterProcess._postmaster_pid'),
     Patch('pgha_clock.install'),
-    Patch(override_application_defaults),
+    Patch(override_application_defaults, uses='ConfigHandler._postgresql ConfigHandler._server_parameters'),
     Patch('pgha_primary.restart_as_standby'),
     Patch('pgha_primary.keep_leader_key_lost'),
-    Patch('pgha_slots.wait_for_promotion'),
-    Patch('pgha_transfer.install'),
+    Patch('pgha_slots.wait_for_promotion', uses='Ha._async_executor'),
+    Patch('pgha_transfer.install', uses='CancellableSubprocess._process'),
     Patch('pgha_timeline.install'),
-    Patch('pgha_rewind.install'),
-    Patch('pgha_refill.install'),
-    Patch('pgha_durable.install'),
-    Patch('pgha_twophase.install'),
-    Patch('pgha_crash.install', SLOWER),
-    Patch('pgha_rewind.recheck_while_behind'),
+    Patch('pgha_rewind.install',
+          uses='Ha._rewind Rewind._postgresql Rewind._state Rewind._get_local_timeline_lsn '
+               'Rewind._get_local_timeline_lsn_from_controldata'),
+    Patch('pgha_refill.install', uses='Bootstrap._postgresql Ha._async_executor'),
+    Patch('pgha_durable.install', uses='ConfigHandler._auto_conf ConfigHandler._postgresql ConfigWriter._fd ConfigWriter._filename'),
+    Patch('pgha_twophase.install', uses='Rewind._postgresql'),
+    Patch('pgha_crash.install', SLOWER,
+          uses='Rewind._postgresql Rewind._archive_ready_wals Rewind.cleanup_archive_status Rewind.read_postmaster_opts'),
+    Patch('pgha_rewind.recheck_while_behind', uses='Rewind._postgresql'),
     Patch('pgha_rewind.deliver_shutdown_checkpoint', 'may need a rewind after a switchover to another site'),
     Patch('pgha_walsender.install'),
-    Patch('pgha_rewind.copy_if_slots_are_full'),
-    Patch('pgha_strict.install'),
+    Patch('pgha_rewind.copy_if_slots_are_full', uses='Rewind._postgresql'),
+    Patch('pgha_strict.install', uses='ConfigHandler._config'),
     Patch('pgha_restrict.install'),
     Patch(add_before_stop, before=FIXED_IN),
-    Patch(compare_leader_key, before=FIXED_IN),
-    Patch(keep_standby_names, before=STANDBYS_FIXED_IN),
+    Patch(compare_leader_key, before=FIXED_IN,
+          uses='Etcd3._client Etcd3._do_refresh_lease Etcd3._lease Etcd3._name Etcd3._retry Etcd3._run_and_handle_exceptions'),
+    Patch(keep_standby_names, before=STANDBYS_FIXED_IN,
+          uses='ConfigHandler._config_dir ConfigHandler._postgresql ConfigHandler._postgresql_conf '
+               'ConfigHandler._synchronous_standby_names'),
 )
 
 
@@ -1024,6 +1040,28 @@ def patroni_attributes() -> dict:
     classes = [value for module in modules for value in vars(module).values()
                if isinstance(value, type) and value.__module__ == module.__name__]
     return {owner: dict(vars(owner)) for owner in modules + classes}
+
+
+# The first call precedes all patches.
+original_attributes = functools.cache(patroni_attributes)
+
+
+def assigns_attribute(method: Any, name: str) -> bool:
+    function = method.__func__ if isinstance(method, (staticmethod, classmethod)) else method
+    if not inspect.isfunction(function) or name not in function.__code__.co_names:
+        return False
+    return any(step.opname == 'STORE_ATTR' and step.argval == name for step in dis.get_instructions(function))
+
+
+def require_attributes(uses: str) -> None:
+    """Raises an error unless Patroni has each Class.attribute. No instance exists yet, so an assignment in a method counts too."""
+    originals = original_attributes()
+    classes = {owner.__name__: owner for owner in originals}
+    for use in uses.split():
+        owner, name = use.split('.')
+        members = [member for base in classes[owner].__mro__ for member in originals.get(base, {}).items()]
+        if not any(key == name or assigns_attribute(value, name) for key, value in members):
+            raise AttributeError('%s has no %s' % (owner, name))
 
 
 def undo_changes(before: dict) -> list:
@@ -1072,6 +1110,7 @@ def apply_patch(patch: Patch) -> None:
         if runs_without(module):
             return
         install = getattr(importlib.import_module(module), function)
+    require_attributes(patch.uses)
     before = patroni_attributes()
     try:
         install()

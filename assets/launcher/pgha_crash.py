@@ -12,8 +12,6 @@ def install() -> None:
     rewind = import_module('patroni.postgresql.rewind').Rewind
     runner = import_module('patroni.postgresql.cancellable').CancellableSubprocess
     recover = rewind.ensure_clean_shutdown
-    for name in ('_archive_ready_wals', 'cleanup_archive_status', 'read_postmaster_opts'):
-        getattr(rewind, name)  # fail now, and not during a crash recovery
 
     def recover_while_archiving(self: Any) -> Any:
         server = self._postgresql

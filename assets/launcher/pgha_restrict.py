@@ -50,6 +50,7 @@ def install() -> None:
     dcs = import_module('patroni.dcs')
     configuration = import_module('patroni.config').Config
     merge, parse_config, parse_member = configuration._build_effective_configuration, dcs.ClusterConfig.from_node, dcs.Member.from_node
+    stored_api_url = dcs.Member.api_url.fget
     rules: Section = {}
 
     def merge_allowed(self: Any, dynamic: Section, local: Section) -> Any:
@@ -69,6 +70,14 @@ def install() -> None:
             restrict_member_key(member.name, member.data, rules)
         return member
 
+    def trusted_api_url(member: Any) -> Any:
+        """Patroni sends its password to this address. The stored one comes from a member key or from the failsafe key."""
+        url = stored_api_url(member)
+        if url and rules.get('enforced') and 'apis' in rules:  # the file of pgha 0.5.0 has no such list
+            return rules['apis'].get(member.name)
+        return url
+
+    dcs.Member.api_url = property(trusted_api_url)
     configuration._build_effective_configuration = merge_allowed
     dcs.ClusterConfig.from_node = staticmethod(parse_and_restrict_config)
     dcs.Member.from_node = staticmethod(parse_and_restrict_member)

@@ -19,7 +19,8 @@ func (d *Daemon) programsFeature() ops.Feature {
 			programs.TrySettingsTask.Endpoint(d.Node, node.DataMembers),
 			warm.Endpoint(d.Node),
 		},
-		DataJobs: []schedule.Job{d.programs.RoleDefaultsJob(), d.programs.DataMountsJob(), d.warmer.Job()},
+		DataReport: programs.ReportUntestedPatroni,
+		DataJobs:   []schedule.Job{d.programs.RoleDefaultsJob(), d.programs.DataMountsJob(), d.warmer.Job()},
 		DataLoops: ops.Loops{
 			"keep packages": d.programs.MarkPackagesManual,
 		},

@@ -15,6 +15,8 @@ type Obstacles struct {
 	Host   string `json:"host,omitempty"`   // PostgreSQL would not start on this host, with any data
 	Data   string `json:"data,omitempty"`   // PostgreSQL would not start with this data directory, or with a copy of it
 	Copy   string `json:"copy,omitempty"`   // the data directory cannot be copied
+	// Patroni would not start. The running one can still restart PostgreSQL.
+	Patroni string `json:"patroni,omitempty"`
 }
 
 // ObstaclesTask makes a node look for obstacles now. It also updates the node's conditions.
@@ -35,9 +37,9 @@ const (
 func decideReady(step Step, o Obstacles) []string {
 	relevant := map[Step][]string{
 		StepRestart:     {o.Host, o.Data},
-		StepReboot:      {o.Daemon, o.Host, o.Data},
+		StepReboot:      {o.Daemon, o.Host, o.Data, o.Patroni},
 		StepSendCopy:    {o.Data, o.Copy},
-		StepReceiveCopy: {o.Host},
+		StepReceiveCopy: {o.Host, o.Patroni},
 	}
 	return slices.Compact(slices.DeleteFunc(relevant[step], func(text string) bool { return text == "" }))
 }

@@ -6,16 +6,16 @@ import (
 )
 
 func TestDecideReady(t *testing.T) {
-	all := Obstacles{Daemon: "daemon", Host: "host", Data: "data", Copy: "copy"}
+	all := Obstacles{Daemon: "daemon", Host: "host", Data: "data", Copy: "copy", Patroni: "patroni"}
 	for _, c := range []struct {
 		step Step
 		o    Obstacles
 		want string
 	}{
 		{StepRestart, all, "host data"}, // the primary must be able to leave a node that needs a reset
-		{StepReboot, all, "daemon host data"},
+		{StepReboot, all, "daemon host data patroni"},
 		{StepSendCopy, all, "data copy"},
-		{StepReceiveCopy, all, "host"}, // the copy replaces the data
+		{StepReceiveCopy, all, "host patroni"}, // the copy replaces the data
 		{StepReboot, Obstacles{Daemon: "key", Host: "key"}, "key"},
 		{StepReboot, Obstacles{}, ""},
 	} {

@@ -47,11 +47,19 @@ func (r *testRig) testUnfitPatroni(t *testing.T, w *testbed.Writer) {
 	}
 	before := r.childPIDs(t, "patroni")
 
-	r.installPatroni(t, replica, "_handle_crash_recovery")
+	r.installPatroni(t, replica, "_rewind")
+	const relabel = `echo "__version__ = '99.0.0'" >/usr/lib/python3/dist-packages/patroni/version.py` // in this host's copy
+	_, err := r.Host(replica).Run(timeoutCtx(t, waitTimeout), "sh", "-c", relabel)
+	clustertest.Must(t, err)
+	r.AwaitStatus(t, "witness", "the untested version", func(s api.Status) bool {
+		return s.Conditions.On(replica).Has(api.CodePatroniUntested)
+	})
+	awaitWarning(api.CodePatroniUnfit, "keep_rolled_back_wal does not fit Patroni 99.0.0")
 	refusal := []string{"installed on " + replica + " would not start", "keep_rolled_back_wal does not fit", "previous version"}
 	r.MustFail(t, "n1", upgrade, refusal...)
 	r.MustFail(t, "n1", []string{"upgrade", "postgres", "--yes", "--to", "18"}, refusal...)
-	awaitWarning(api.CodePatroniUnfit, "keep_rolled_back_wal")
+	r.MustFail(t, "n1", []string{"restart", "--yes", "--pending", replica}, refusal...)
+	r.MustFail(t, "n1", []string{"reinit", "--yes", replica}, "would not start a new copy", "previous version")
 	if after := r.childPIDs(t, "patroni"); !maps.Equal(before, after) {
 		t.Errorf("Patroni's processes were %v, and are %v after the refusals", before, after)
 	}
@@ -65,6 +73,8 @@ func (r *testRig) testUnfitPatroni(t *testing.T, w *testbed.Writer) {
 
 	r.installPatroni(t, replica, "")
 	r.MustRun(t, "n1", upgrade...)
-	r.AwaitHealthy(t)
+	if s := r.AwaitHealthy(t); s.Conditions.Has(api.CodePatroniUntested) {
+		t.Errorf("the original Patroni counts as untested: %v", s.ToDo)
+	}
 	r.RequireNoClientErrors(t, w)
 }

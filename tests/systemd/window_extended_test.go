@@ -41,10 +41,11 @@ func (cs *clusterSuite) startRollingReboot(t *testing.T) {
 }
 
 // testUnfitPatroni renames a method that a required patch replaces, on both data nodes. Neither may reboot.
+// The package seems unchanged at first, so only the check before the reboot can notice.
 func (cs *clusterSuite) testUnfitPatroni(t *testing.T) {
 	ctx := timeoutContext(t, 20*time.Minute)
 	rename := func(from, to string) {
-		const script = `sed -i "s/$0/$1/" /usr/lib/python3/dist-packages/patroni/ha.py && touch /var/lib/dpkg/info/patroni.list`
+		const script = `sed -i "s/$0/$1/" /usr/lib/python3/dist-packages/patroni/ha.py`
 		mustRun(ctx, t, cs.n1, "sh", "-c", script, from, to)
 		mustRun(ctx, t, cs.n2, "sh", "-c", script, from, to)
 	}
@@ -61,6 +62,8 @@ func (cs *clusterSuite) testUnfitPatroni(t *testing.T) {
 	mustRun(ctx, t, cs.n2, "rm", "/run/not-rebooted")
 
 	rename("_recover_from_crash", "_handle_crash_recovery")
+	mustRun(ctx, t, cs.n1, "touch", "/var/lib/dpkg/info/patroni.list")
+	mustRun(ctx, t, cs.n2, "touch", "/var/lib/dpkg/info/patroni.list")
 	runLogged(ctx, t, cs.n1, 0, "pgha", "upgrade", "postgres", "--yes", "--no-download")
 	runLogged(ctx, t, cs.n1, 0, "pgha", "updates", "acknowledge")
 	waitHealthy(t, cs.n1, cs.n2)

@@ -2,7 +2,8 @@
 //
 // Invariants:
 //
-//   - The rules are those of the start: [install.PrepareStart] for pgha, and PostgreSQL's own program for its configuration.
+//   - The rules are those of the start: [install.PrepareStart] for pgha, the launcher for Patroni, and PostgreSQL's own program for its
+//     configuration.
 //   - Only a known failure is an obstacle. A check that cannot run finds none.
 //   - The conditions and the refusals of operations come from the same check.
 package nextstart
@@ -40,7 +41,7 @@ const (
 )
 
 // HostProblems are the labels of this package's conditions. An upgrade only reveals them.
-var HostProblems = []string{subjectDaemon, subjectPostgres, api.CodeTimelineHistory.Label()}
+var HostProblems = []string{subjectDaemon, subjectPostgres, api.CodeTimelineHistory.Label(), api.CodePatroniUnfit.Label()}
 
 // Host holds the dependencies that the daemon provides. A witness has only Holds.
 type Host struct {
@@ -70,7 +71,7 @@ func Feature(n *node.Node, host Host) ops.Feature {
 		return err
 	}
 	sooner := func() time.Duration {
-		if len(n.ProblemsOf(api.CodeStartBlocked, api.CodeTimelineHistory)) > 0 {
+		if len(n.ProblemsOf(api.CodeStartBlocked, api.CodeTimelineHistory, api.CodePatroniUnfit)) > 0 {
 			return recheckInterval
 		}
 		return 0
@@ -127,6 +128,7 @@ func (c *checker) check(ctx context.Context) node.Obstacles {
 	c.record(api.Condition{Code: api.CodeTimelineHistory}, f.history)
 	return node.Obstacles{
 		Daemon: describe(f.daemon), Host: describe(f.key, f.mount), Data: describe(f.data), Copy: describe(f.history, f.unreadable),
+		Patroni: strings.Join(c.n.ProblemsOf(api.CodePatroniUnfit), "; "),
 	}
 }
 
@@ -144,6 +146,7 @@ func (c *checker) inspect(ctx context.Context) (f faults) {
 	if f.daemon != nil && c.n.PKI.Verify(c.n.State.ClusterID, c.n.State.Node, pki.RolePostgres) != nil {
 		f.key = f.daemon
 	}
+	c.host.Programs.CheckChangedPatroni(ctx)
 	f.mount = c.host.Programs.CheckMounted()
 	if c.host.Holds.IsDownExpected() {
 		return f

@@ -96,6 +96,7 @@ type Manager struct {
 
 	accepted      acceptedConfig // CheckConfiguration only
 	patroniDemand demandHistory
+	patroniCheck  patroniCheck
 }
 
 // Host holds the dependencies that the daemon provides.
@@ -153,6 +154,7 @@ func (m *Manager) Prepare(host Host) error {
 	if err != nil {
 		return err
 	}
+	m.patroniCheck.stamp = m.patroniStamp()
 	path, args, err := m.patroniCommand(m.n.Paths.PatroniYML())
 	if err != nil {
 		return fmt.Errorf("prepare Patroni: %w", err)

@@ -103,7 +103,7 @@ func (m *Manager) runningProcesses(ctx context.Context) []runningProcess {
 			runningProcess{component: api.PartPostgres, pid: p.PID, binary: filepath.Join(m.n.Config.Postgres.BinDir, "postgres")})
 	}
 	if st := m.Patroni.Status(); st.State == supervisor.Running {
-		out = append(out, runningProcess{component: api.PartPatroni, pid: st.PID, scripts: patroniFiles, started: st.StartedAt})
+		out = append(out, patroniProcess(st))
 	}
 	if st := m.HAProxy.Status(); st.State == supervisor.Running {
 		out = append(out, runningProcess{component: api.PartHAProxy, pid: st.PID, binary: haproxyBin})
@@ -117,6 +117,10 @@ func (m *Manager) runningProcesses(ctx context.Context) []runningProcess {
 		}
 	}
 	return out
+}
+
+func patroniProcess(st supervisor.Status) runningProcess {
+	return runningProcess{component: api.PartPatroni, pid: st.PID, scripts: patroniFiles, started: st.StartedAt}
 }
 
 // patroniFiles change whenever Patroni's package is unpacked: the program, and

@@ -134,7 +134,7 @@ type Config struct {
 	// BeforeStop is an optional command that Patroni waits for before it stops PostgreSQL. Its exit status is ignored.
 	BeforeStop string
 
-	// Restricted makes Patroni ignore commands, paths, libraries and access rules in etcd, and replicate only from StatedAddresses.
+	// Restricted makes Patroni ignore commands, paths, libraries and access rules in etcd, and connect only to StatedAddresses.
 	Restricted      bool
 	StatedAddresses map[string]netip.Addr // by member
 }

@@ -24,14 +24,15 @@ var parameterName = regexp.MustCompile(`^\w+(\.\w+)*$`)
 
 // restrictions returns the section of the node's file that pgha_restrict reads.
 func (c Config) restrictions() map[string]any {
-	servers := map[string]any{}
+	servers, apis := map[string]any{}, map[string]any{}
 	for _, m := range c.Members {
 		if addr, ok := c.StatedAddresses[m.Name]; ok {
 			servers[m.Name] = "postgres://" + hostPort(addr, m.Postgres) + "/postgres"
+			apis[m.Name] = "https://" + hostPort(addr, m.Patroni) + "/patroni"
 		}
 	}
 	return map[string]any{
-		"enforced": c.Restricted, "servers": servers,
+		"enforced": c.Restricted, "servers": servers, "apis": apis,
 		"parameters": tunableName.String(), "values": plainValue.String(), "options": harmlessOption.String(),
 	}
 }

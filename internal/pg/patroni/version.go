@@ -108,6 +108,12 @@ func (v Version) CheckSupported() error {
 	return nil
 }
 
+// firstUntestedVersion follows the newest release series that the tests have run on.
+var firstUntestedVersion = Version{4, 2, 0}
+
+// IsUntested reports whether the version is newer than the tested ones. Its behaviour may have changed even if all patches fit.
+func (v Version) IsUntested() bool { return v.Compare(firstUntestedVersion) >= 0 }
+
 // CheckCompatible returns an error if a new cluster should not combine this version with the given PostgreSQL major version.
 func (v Version) CheckCompatible(major int) error {
 	if major >= postgresNeedingModern && v.Compare(minModernVersion) < 0 {

@@ -35,6 +35,14 @@ func TestCheckSupported(t *testing.T) {
 	}
 }
 
+func TestIsUntested(t *testing.T) {
+	for v, want := range map[Version]bool{{3, 0, 2}: false, {4, 1, 99}: false, {4, 2, 0}: true, {5, 0, 0}: true} {
+		if got := v.IsUntested(); got != want {
+			t.Errorf("%s untested: %v, want %v", v, got, want)
+		}
+	}
+}
+
 func TestCheckCompatible(t *testing.T) {
 	for _, c := range []struct {
 		v     Version
