@@ -49,7 +49,7 @@ GO_BIN = $(shell $(GO) env GOROOT)/bin
 PRIVILEGED = $(if $(SUDO),"$(CURDIR)/tests/privileged.sh" "$(GO_BIN)")
 # AS_ROOT runs a command as root on the system, with go in its PATH.
 AS_ROOT = $(or $(PRIVILEGED),env PATH="$(GO_BIN):$$PATH") $(ON_SYSTEM)
-ROOT_EXEC = -exec '$(PRIVILEGED) "$(CURDIR)/tests/cputime.sh" $(ON_SYSTEM)'
+ROOT_EXEC = -exec '$(PRIVILEGED) "$(CURDIR)/tests/cputime.sh" $(ON_SYSTEM) $(ON_POSTGRES)'
 
 # Results are not cached, because go cannot know which other programs a test runs. make lint runs vet.
 GO_TEST = env PGHA_BIN=$(abspath $(BIN)) $(GO) test -count=1 -vet=off -timeout 60m $(ROOT_EXEC)
@@ -62,7 +62,7 @@ run_tier = bin/runner -tier $(1) -lanes $(LANES) -only '$(ONLY)' -except '$(EXCE
 
 # The three files that are older than the Python checks are exempt.
 PYTHON = $(filter-out ./assets/patroni_hook.py ./assets/patroni_launcher.py ./tests/ordinary/testdata/psycopg.py,\
-	$(shell find . -name '*.py' -not -path './.git/*'))
+	$(shell find . -name '*.py' -not -path './.git/*' -not -path './.cache/*'))
 PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/test_[^/]*$$|_test\.py$$')
 
 .DEFAULT_GOAL := help
@@ -117,14 +117,16 @@ test-full: deps build bin/runner ## run the slow tests, the race detector, boote
 test-clusters: deps build bin/runner ## run only the cluster suites of make test-full (SYSTEM, ONLY, EXCEPT)
 	@$(call run_tier,clusters)
 
-EXTENDED_PARTS = extended-scenarios extended-alone extended-race-daemon extended-kernels extended-newest extended-oldest
+POSTGRES_PARTS = extended-postgres-14 extended-postgres-16
+EXTENDED_PARTS = extended-scenarios extended-alone extended-race-daemon extended-kernels extended-newest extended-oldest $(POSTGRES_PARTS)
 .PHONY: $(EXTENDED_PARTS)
 
 # The parts must not overlap, and a failure must not hide the results of the later parts.
-test-extended: ## run the extended tests on Debian 13 (SYSTEM), the faults on three systems, Debian's kernels, and make unit
+test-extended: ## run the extended tests on Debian 13 (SYSTEM), two other systems, PostgreSQL 14 and 16, Debian's kernels, and make unit
 	@$(MAKE) --no-print-directory --keep-going --jobs=1 $(EXTENDED_PARTS) unit
 
 extended-scenarios extended-alone extended-race-daemon: SYSTEM = $(MAIN_SYSTEM)
+$(POSTGRES_PARTS): override SYSTEM = $(MAIN_SYSTEM)
 extended-newest: override SYSTEM = testing
 extended-oldest: override SYSTEM = bookworm
 # A cluster's test fails if one of its daemons has reported a data race.
@@ -133,12 +135,16 @@ extended-race-daemon: bin/pgha-race
 
 # Each part calls make for its packages: a prerequisite would be made only once, for the first system.
 PART_DEPS = extended-deps
-extended-newest: PART_DEPS = test-deps
+extended-newest $(POSTGRES_PARTS): PART_DEPS = test-deps
 extended-oldest: PART_DEPS = full-deps
 # micromamba is not visible inside a SYSTEM. Without it only TestDeletedBackups fails, so the other tests still run.
 extended-scenarios: .cache/minio/installed
 .cache/minio/installed:
 	-tests/minio.sh
+$(POSTGRES_PARTS): ON_POSTGRES = "$(CURDIR)/tests/postgres.sh" $(@:extended-postgres-%=%)
+$(POSTGRES_PARTS): extended-%: .cache/%/installed
+.cache/postgres-%/installed:
+	tests/postgres.sh $*
 $(EXTENDED_PARTS): extended-%: build bin/runner
 	@$(MAKE) --no-print-directory $(PART_DEPS) SYSTEM=$(SYSTEM)
 	@$(call run_tier,$*) -timeout 4h

@@ -30,7 +30,7 @@ jobs:
           fetch-depth: 0 # the version number and the upgrade tests need the history
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
-        if: contains(inputs.targets, 'extended-scenarios')
+        if: contains(inputs.targets, 'extended-scenarios') || contains(inputs.targets, 'extended-postgres')
       - run: make ${{ inputs.targets }}
       - uses: actions/upload-artifact@v5
         if: always()

@@ -31,6 +31,7 @@ jobs:
           - extended-alone extended-race-daemon extended-kernels unit
           - extended-newest
           - extended-oldest
+          - extended-postgres-14 extended-postgres-16
           - demo test SYSTEM=bookworm
           - demo test SYSTEM=trixie
           - demo test SYSTEM=testing

@@ -4,6 +4,8 @@ import (
 	"context"
 	_ "embed"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -31,7 +33,14 @@ const (
 )
 
 // FixtureSettings returns the settings that LoadFixture requires, for testbed.Bed.Settings.
-func FixtureSettings() []string { return FixtureSettingsFor(pgserver.Installed().Major) }
+func FixtureSettings() []string {
+	installed := pgserver.Installed()
+	settings := FixtureSettingsFor(installed.Major)
+	if _, err := os.Stat(filepath.Join(installed.BinDir, "../lib/pg_cron.so")); err != nil { // as in the builds of tests/postgres.sh
+		return slices.DeleteFunc(settings, func(setting string) bool { return strings.Contains(setting, "cron") })
+	}
+	return settings
+}
 
 // FixtureSettingsFor is [FixtureSettings] for a cluster that does not run the newest installed PostgreSQL.
 func FixtureSettingsFor(major int) []string {

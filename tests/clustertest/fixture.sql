@@ -1,6 +1,9 @@
 -- The objects and rows of the fixture. psql runs this file as superuser in the fixture's database.
 BEGIN;
+SELECT EXISTS (SELECT FROM pg_available_extensions WHERE name = 'pg_cron') AS has_cron \gset
+\if :has_cron
 CREATE EXTENSION pg_cron;
+\endif
 CREATE ROLE "o'brien ""the\owner""";
 CREATE SCHEMA "sales ""north\east""" AUTHORIZATION "o'brien ""the\owner""";
 SET LOCAL search_path = "sales ""north\east""";
@@ -28,8 +31,10 @@ CREATE SUBSCRIPTION "partner's ""feed\in""" CONNECTION 'host=/nonexistent' PUBLI
 -- Each running subscription has a replication origin. Eleven are more than PostgreSQL can recover with its default settings.
 SELECT pg_replication_origin_create('branch' || i) FROM generate_series(1, 11) i;
 SELECT pg_replication_origin_advance('branch' || i, '0/1000000') FROM generate_series(1, 11) i;
+\if :has_cron
 -- The job is due in twelve hours, so that no result depends on the time of day.
 SELECT cron.schedule('nightly', format('0 %s * * *', extract(hour FROM now() AT TIME ZONE 'UTC' + interval '12h')), 'ANALYZE');
+\endif
 
 ALTER DATABASE :"DBNAME" SET search_path = "sales ""north\east""";
 ALTER DATABASE :"DBNAME" SET default_transaction_isolation = serializable;

@@ -9,7 +9,10 @@ SELECT 'foreign key', pg_get_constraintdef(oid) FROM pg_constraint WHERE conreli
 SELECT 'owner', relowner::regrole FROM pg_class WHERE oid = 'orders'::regclass;
 SELECT 'publication', pubname, array_agg(tablename ORDER BY tablename) FROM pg_publication_tables GROUP BY pubname;
 SELECT 'subscription', subname, subconninfo, subpublications FROM pg_subscription;
+SELECT to_regnamespace('cron') IS NOT NULL AS has_cron \gset
+\if :has_cron
 SELECT 'job', jobname, schedule, command, database, active FROM cron.job;
+\endif
 SELECT 'defaults', setconfig FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase
     WHERE datname = current_database() AND setrole = 0;
 SET enable_seqscan = off;

@@ -77,6 +77,9 @@ func tiers(all catalog, lanes int) map[string][]group {
 		"kernels":   {{log: "extended-kernels", tests: all.only(kernelTests...).at(extended), parallel: 1}},
 		"newest":    {{log: "extended-newest", tests: newest, parallel: lanes}},
 		"oldest":    {{log: "extended-oldest", tests: oldest, parallel: lanes}},
+		// No Debian release has these versions.
+		"postgres-14": {{log: "extended-postgres-14", tests: all.only("tests/core"), parallel: 1}},
+		"postgres-16": {{log: "extended-postgres-16", tests: all.only("tests/core"), parallel: 1}},
 		// The suite operations changes the cluster in the most ways.
 		"race-daemon": {{log: "extended-race-daemon", tests: all.only("tests/operations").at(basic, full), parallel: 1}},
 		"race":        {{log: "race", tests: packages, parallel: 4, race: true, noRetry: true}},

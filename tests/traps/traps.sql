@@ -29,7 +29,14 @@ CREATE CAST (mood AS text) WITH FUNCTION to_text;
 CREATE CAST (text AS mood) WITH FUNCTION to_mood;
 CREATE FUNCTION at_least(int, int) RETURNS boolean IMMUTABLE LANGUAGE sql AS $$ SELECT $1 >= $2 + traps.zero('operator') $$;
 CREATE OPERATOR >>= (LEFTARG = int, RIGHTARG = int, FUNCTION = at_least);
-CREATE COLLATION english (provider = icu, locale = 'en');
+DO $$
+BEGIN
+    IF EXISTS (SELECT FROM pg_collation WHERE collname = 'en-x-icu') THEN
+        CREATE COLLATION english (provider = icu, locale = 'en');
+    ELSE -- the builds of tests/postgres.sh have no ICU
+        CREATE COLLATION english (locale = 'en_US.utf8');
+    END IF;
+END $$;
 
 CREATE TABLE plain (
     id int DEFAULT zero('default') CHECK (id >= zero('constraint')) CHECK (id >>= 0), amount checked, amounts checked[] DEFAULT '{1}',
