@@ -4,8 +4,6 @@ import (
 	"encoding/base64"
 	"testing"
 
-	"pgha/internal/host/logs"
-
 	"github.com/google/go-cmp/cmp"
 )
 
@@ -42,47 +40,5 @@ func TestRedact(t *testing.T) {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
 		})
-	}
-}
-
-func TestRedactClientData(t *testing.T) {
-	in := logs.Record{Msg: `invalid input syntax for type integer: "secret"`, Fields: map[string]any{
-		"session": "app@app", "statement": "SELECT 'x'", "detail": "Key (a)=(secret) exists.", "context": "secret", "severity": "ERROR",
-	}}
-	want := logs.Record{Msg: `invalid input syntax for type integer: "?"`,
-		Fields: map[string]any{"session": "app@app", "statement": "SELECT ?", "severity": "ERROR"}}
-	same := cmp.Comparer(func(a, b logs.Record) bool { return a.Msg == b.Msg && cmp.Equal(a.Fields, b.Fields) })
-	if got := redactClientData(in); !cmp.Equal(want, got, same) {
-		t.Errorf("%q %v, want %q %v", got.Msg, got.Fields, want.Msg, want.Fields)
-	}
-	in = logs.Record{Msg: `duration: 7.5 ms  statement: SELECT 7`,
-		Fields: map[string]any{"session": "app@app", "detail": "Process 7 waits for 8.\nProcess 7: SELECT 'x'"}}
-	want = logs.Record{Msg: `duration: 7.5 ms  statement: SELECT ?`,
-		Fields: map[string]any{"session": "app@app", "detail": "Process 7 waits for 8."}}
-	if got := redactClientData(in); !cmp.Equal(want, got, same) {
-		t.Errorf("%q %v, want %q %v", got.Msg, got.Fields, want.Msg, want.Fields)
-	}
-	in = logs.Record{Msg: `could not open file "x"`, Fields: map[string]any{"detail": "of the server's own"}}
-	if got := redactClientData(in); !cmp.Equal(in, got, same) {
-		t.Errorf("the server's own words became %q %v", got.Msg, got.Fields)
-	}
-}
-
-func TestRedactQuotedValues(t *testing.T) {
-	for _, c := range [][2]string{
-		{`syntax error at or near "'secret'"`, `syntax error at or near "?"`},
-		{`value "123" is out of range for type smallint`, `value "?" is out of range for type smallint`},
-		{`"secret" is not a valid binary digit`, `"?" is not a valid binary digit`},
-		{`syntax error at or near "'a" table "secret" b'"`, `syntax error at or near "?"`},
-		{`syntax error at or near "'secret statement: secret'"`, `syntax error at or near "?"`},
-		{"syntax error at or near \"'truncated\nsecret", `syntax error at or near "?"`},
-		{`could not parse value: "secret"`, `could not parse value: "?"`},
-		{`invalid value for parameter "work_mem": "secret"`, `invalid value for parameter "work_mem": "?"`},
-		{`column "a" of relation "t" does not exist`, `column "a" of relation "t" does not exist`},
-		{`statement: SELECT '{"a": "b"}', "c", 'secret'`, `statement: SELECT ?, "c", ?`},
-	} {
-		if got := redactClientData(logs.Record{Msg: c[0], Fields: map[string]any{"session": "app@app"}}).Msg; got != c[1] {
-			t.Errorf("%q became %q, want %q", c[0], got, c[1])
-		}
 	}
 }

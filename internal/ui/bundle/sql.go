@@ -1,72 +1,78 @@
 package bundle
 
 import (
-	"regexp"
 	"strings"
 
 	"pgha/internal/host/logs"
 )
 
-// objectNamePattern matches a message up to its first quoted text, if that text names an object, as in: relation "orders".
-var objectNamePattern = regexp.MustCompile(`^[^"]*\b(?:relation|table|column|constraint|index|view|sequence|schema|database|role|user|` +
-	`host|function|trigger|extension|tablespace|slot|publication|subscription|parameter|file|directory) "[^"]*"`)
+// omission stands for text that is not known to be free of an application's data.
+const omission = "[...]"
 
-// redactQuotedValues keeps the leading object names of a message, and replaces any other quoted text with "?". PostgreSQL does not
-// escape quotes inside a value, so the value is taken to extend to the last quote, or to the end if the quotes are unbalanced.
-func redactQuotedValues(msg string) string {
-	rest := msg
-	for name := objectNamePattern.FindString(rest); name != ""; name = objectNamePattern.FindString(rest) {
-		rest = rest[len(name):]
-	}
-	first := strings.IndexByte(rest, '"')
-	if first < 0 {
-		return msg
-	}
-	redacted := msg[:len(msg)-len(rest)+first] + `"?"`
-	if strings.Count(rest, `"`)%2 != 0 {
-		return redacted
-	}
-	return redacted + rest[strings.LastIndexByte(rest, '"')+1:]
-}
-
-// redactMessage removes the literals of a logged statement, or the quoted values of any other message.
-func redactMessage(msg string) string {
-	if m := statementPrefixPattern.FindStringIndex(msg); m != nil {
-		head, sql := msg[:m[1]], msg[m[1]:]
-		if before, _, found := strings.Cut(redactQuotedValues(head), `"?"`); found {
-			return before + `"?"` // the rest is either part of the value or a statement
-		}
-		if !strings.HasPrefix(sql, `"`) { // no statement begins with a quote
-			return head + logs.StripLiterals(sql)
-		}
-	}
-	return redactQuotedValues(msg)
-}
-
-// statementPrefixPattern precedes a statement logged by log_statement or a similar setting.
-var statementPrefixPattern = regexp.MustCompile(`\b(?:statement|(?:parse|bind|execute) [^:]*): `)
-
-// redactClientData removes user data from a PostgreSQL log record of a client session.
+// redactClientData rebuilds a record of PostgreSQL's log from its safe parts. It treats all processes alike: workers run SQL too,
+// and the postmaster logs the statement of a crash.
 func redactClientData(r logs.Record) logs.Record {
-	if r.Fields["session"] == nil {
+	field := func(name string) string {
+		text, _ := r.Fields[name].(string)
+		return text
+	}
+	isTorn := r.Fields == nil && strings.Contains(r.Msg, `"component":"`+logs.Postgres) // on its way from another node
+	if field("severity") == "" && !isTorn {
 		return r
 	}
-	fields := map[string]any{}
-	for k, v := range r.Fields {
-		text, _ := v.(string)
-		switch k {
-		case "statement", "query":
-			v = logs.StripLiterals(text)
-		case "detail":
-			if !strings.HasPrefix(text, "Process ") { // keep only lock waits
-				continue
-			}
-			head, _, _ := strings.Cut(text, "\n") // the other lines hold statements
-			v = head
-		case "context":
-			continue
-		}
-		fields[k] = v
+	safe := logs.Record{Time: r.Time, Level: r.Level, Component: r.Component, Node: r.Node, Msg: omission}
+	if field("pid") == "" || !knownSeverity.MatchString(field("severity")) { // a fragment, or another format or language
+		return safe
 	}
-	return logs.Record{Time: r.Time, Level: r.Level, Component: r.Component, Node: r.Node, Msg: redactMessage(r.Msg), Fields: fields}
+	if field("context") == "" || serverContext.MatchString(field("context")) {
+		safe.Msg = safeMessage(r.Msg)
+	}
+	safe.Fields = map[string]any{
+		"severity":  field("severity"),
+		"session":   knownSession.FindString(field("session")),
+		"context":   knownContext.FindString(field("context")),
+		"statement": safeStatement(field("statement"), r.Msg),
+		"query":     safeStatement(field("query"), r.Msg),
+	}
+	if safe.Msg != omission {
+		safe.Fields["detail"] = knownText(field("detail"))
+	}
+	return safe
+}
+
+// safeStatement ends a malformed statement at its first literal, because a stray quote turns the following values into words.
+func safeStatement(sql, message string) string {
+	stripped := logs.StripLiterals(sql)
+	if head, _, found := strings.Cut(stripped, "?"); found && malformedSQL.MatchString(message) {
+		return head + omission
+	}
+	return stripped
+}
+
+// safeMessage keeps, of a message that is not known, the words and names before anything that could be a value.
+func safeMessage(message string) string {
+	if known := knownText(message); known != "" {
+		return known
+	}
+	words := leadingWords.FindString(message)
+	if words == message {
+		return message
+	}
+	return words + omission
+}
+
+// knownText returns the safe form of a message or detail that is on one of the lists, and otherwise "".
+func knownText(text string) string {
+	if prefix := statementPrefix.FindString(text); prefix != "" {
+		return prefix + logs.StripLiterals(text[len(prefix):])
+	}
+	line, rest, _ := strings.Cut(text, "\n")
+	if !serverMessage.MatchString(line) {
+		return ""
+	}
+	line = advisoryKey.ReplaceAllLiteralString(line, "advisory lock "+omission)
+	if own, remote, found := strings.Cut(line, "ERROR:  "); found {
+		line = own + "ERROR:  " + safeMessage(remote)
+	}
+	return strings.Join(append([]string{line}, archiveError.FindAllString(rest, -1)...), "\n")
 }
