@@ -176,7 +176,7 @@ func track(before map[string]problem, o observation) map[string]problem {
 		if o.isPlanned(c) {
 			p.planned = now
 		}
-		c.Message, c.Remedy, c.Text = shorten(c.Message, maxLine), shorten(c.Remedy, maxLine), ""
+		c.Message, c.Remedy, c.Text = shorten(c.Message, maxLine), fitRemedy(c.Remedy), ""
 		p.Condition, p.active, p.last = c, true, now
 		after[key] = p
 	}

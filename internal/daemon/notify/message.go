@@ -28,13 +28,6 @@ const (
 	timeLayout = "2006-01-02 15:04:05 UTC"
 )
 
-func shorten(s string, limit int) string {
-	if len(s) <= limit {
-		return s
-	}
-	return strings.ToValidUTF8(s[:limit-3], "") + "..."
-}
-
 func newMessage(s api.Status, kind string, severity api.Severity, title string, lines ...string) api.Notification {
 	for i, line := range lines {
 		lines[i] = api.Printable(line)
