@@ -58,7 +58,11 @@ func (r SignalRequest) Plan(s activity.Session) (Plan, error) {
 	} else if strings.HasPrefix(s.State, "idle") {
 		return Plan{}, fmt.Errorf("%s runs no query, so cancelling has no effect: pgha top --node %s --terminate %d", s, r.Node, s.PID)
 	}
-	return Plan{Title: title, Steps: []string{"The client gets an error, and its uncommitted changes are lost."}}, nil
+	steps := []string{"The client gets an error, and its uncommitted changes are lost."}
+	if loss := s.Loss(); loss != "" && r.Terminate {
+		steps = append(steps, "Ending the session "+loss+".")
+	}
+	return Plan{Title: title, Steps: steps}, nil
 }
 
 // PathPsql records a use of pgha psql.

@@ -623,7 +623,7 @@ groups:
           action: >-
             Find the session with
             `pgha psql -c "SELECT pid, usename, state, now() - xact_start, query FROM pg_stat_activity ORDER BY xact_start LIMIT 5"`;
-            terminate it with `pgha psql -c "SELECT pg_terminate_backend(PID)"`.
+            it may be a dump. `pgha top --terminate PID` says what is lost, and asks first.
           runbook: docs/monitoring.md#the-dashboard
 
       # A single failure is retried immediately. A replica retains its last failure as primary.

@@ -32,7 +32,7 @@ func (r *outageRig) orphanPreparedTransaction(t *testing.T) outage {
 
 func (r *outageRig) checkWraparoundRunbook(t *testing.T) {
 	r.Query(t, r.primary, "CREATE TABLE public.kept AS SELECT 1 AS id")
-	o := r.ageTemporaryTable(t, 1<<31-2_900_000)
+	o := r.ageTemporaryTable(t, r.Session(t, r.primary, 5432), 1<<31-2_900_000)
 	r.MustRun(t, r.primary, "psql", "-c", "VACUUM (FREEZE)") // makes PostgreSQL compute its limits again
 	r.MustFail(t, r.primary, []string{"psql", "-d", "app", "-c", "INSERT INTO public.kept VALUES (9)"}, "not accepting commands")
 	c := r.awaitNamed(t, o)

@@ -119,7 +119,14 @@ func (r *outageRig) checkOutages(t *testing.T, more ...func(*testing.T) outage) 
 		}
 		r.MustRun(t, r.primary, "restart", "--yes", r.replica)
 	})
-	t.Run("wraparound", func(t *testing.T) { r.cure(t, r.ageTemporaryTable(t, 1_100_000_000)) })
+	t.Run("wraparound", func(t *testing.T) {
+		app := r.Session(t, r.primary, 5432)
+		o := r.ageTemporaryTable(t, app, 1_100_000_000)
+		named := r.awaitNamed(t, o)
+		execInSession(t, app, "DISCARD TEMP") // as the advised reconnect does
+		r.runRemedy(t, named)
+		o.checkCured(t)
+	})
 	r.Query(t, r.primary, "DROP SCHEMA outages CASCADE")
 	r.MustRun(t, r.primary, "config", "unset", "--yes", "postgresql.vacuum_freeze_table_age")
 	r.MustRun(t, r.primary, "notify", "remove", "--yes", "outages")
@@ -268,8 +275,8 @@ func (r *outageRig) fillConnections(t *testing.T) outage {
 }
 
 // ageTemporaryTable gives the catalog the state that it would have after so many transactions.
-func (r *outageRig) ageTemporaryTable(t *testing.T, age int) outage {
-	execInSession(t, r.Session(t, r.primary, 5432), "CREATE TEMP TABLE scratch_rows (i int)")
+func (r *outageRig) ageTemporaryTable(t *testing.T, app *pgx.Conn, age int) outage {
+	execInSession(t, app, "CREATE TEMP TABLE scratch_rows (i int)")
 	r.Query(t, r.primary, fmt.Sprintf(`DO $$DECLARE old xid := ((txid_current() - %d) & 4294967295)::text; BEGIN
 		UPDATE pg_class SET relfrozenxid = old WHERE relname = 'scratch_rows';
 		UPDATE pg_database SET datfrozenxid = old WHERE datname = current_database(); END$$`, age))

@@ -82,7 +82,7 @@ func TestStalledReplay(t *testing.T) {
 		"starved briefly": {received: 900, seconds: 30},
 		"short conflict":  {received: 900, seconds: 2, h: blocked},
 		"stuck":           {received: 900, seconds: 61, want: "stalled for 61 s"},
-		"blocked":         {received: 900, seconds: 6, h: blocked, want: "pg_terminate_backend(42)"},
+		"blocked":         {received: 900, seconds: 6, h: blocked, want: "pgha top --node"},
 		"pinned buffer":   {received: 900, seconds: 6, h: postgres.Health{ReplayConflict: true}, want: "cursor"},
 		"paused":          {received: 900, seconds: 6, h: postgres.Health{ReplayPaused: true}, want: "pg_wal_replay_resume"},
 	} {

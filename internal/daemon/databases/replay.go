@@ -35,7 +35,7 @@ func replayCondition(node string, stalled time.Duration, p postgres.Probe, h pos
 		c.Remedy = psql + "'SELECT pg_wal_replay_resume()'"
 	case b.PID != 0:
 		c.Message += fmt.Sprintf(" by session %d (user %q, database %q, application %q)", b.PID, b.User, b.Database, b.Application)
-		c.Remedy = fmt.Sprintf("wait for the session or end it: %s'SELECT pg_terminate_backend(%d)'", psql, b.PID)
+		c.Remedy = "wait for the session, or end it, which aborts its query or dump; to see it: pgha top --node " + node
 	case h.ReplayConflict:
 		c.Message += " by a query or an open cursor"
 		c.Remedy = "find and end its session: " + psql + "'SELECT pid, xact_start, query FROM pg_stat_activity ORDER BY 2'"

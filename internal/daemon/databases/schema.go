@@ -19,6 +19,8 @@ const (
 	criticalKeyUsage = 0.95
 	// maxSchemaFindings limits the conditions of one code.
 	maxSchemaFindings = 5
+	// maxListedDependents keeps a remedy readable in a schema with hundreds of functions.
+	maxListedDependents = 10
 	// maxCheckFailures is the number of failed reads in a row that a busy moment does not explain.
 	maxCheckFailures = 3
 )
@@ -75,7 +77,7 @@ func describeKey(database string, k schemacheck.Key) schemaFinding {
 	}
 	message := fmt.Sprintf("sequence %s in database %s has used %s", k.Sequence, database, usage)
 	if len(k.Columns) > 0 {
-		message += "; a change to bigint locks each table while it is rewritten"
+		message += "; a change to bigint locks each table while it is rewritten, and clients must accept that type and reconnect"
 	}
 	c := api.CodeSequenceExhausted.New(api.Printable(message), api.Printable(keyRemedy(database, k)))
 	if k.Usage() >= criticalKeyUsage {
@@ -87,12 +89,31 @@ func describeKey(database string, k schemacheck.Key) schemaFinding {
 func keyRemedy(database string, k schemacheck.Key) string {
 	sql := strings.Join(k.WideningSQL(), "; ")
 	switch {
+	case k.NearsChosenLimit():
+		return fmt.Sprintf("the application may rely on the sequence's limit of %d, so ask its authors for a new range: pgha help schema",
+			k.Limit())
+	case len(k.Dependents) > 0:
+		return migrationAdvice(k)
 	case sql == "":
 		return "restart the sequence in an unused range: pgha help schema"
 	case k.NeedsMigration:
 		return "in a migration as the tables' owner (pgha help schema): " + sql
 	}
 	return sqladmin.PsqlCommand(database, "SET lock_timeout = 5000; "+sql)
+}
+
+// migrationAdvice has no SQL, which would succeed and could then make the application's statements fail.
+func migrationAdvice(k schemacheck.Key) string {
+	var columns []string
+	for _, c := range k.Columns {
+		columns = append(columns, c.Table+"."+c.Name)
+	}
+	dependents := strings.Join(k.Dependents[:min(len(k.Dependents), maxListedDependents)], ", ")
+	if more := len(k.Dependents) - maxListedDependents; more > 0 {
+		dependents += fmt.Sprintf(" and %d more", more)
+	}
+	return fmt.Sprintf("the sequence and %s need bigint, which can break %s; adapt these in the same migration, "+
+		"and rehearse it on a copy: pgha help schema", strings.Join(columns, ", "), dependents)
 }
 
 func describeIndex(database string, i schemacheck.InvalidIndex) schemaFinding {
@@ -103,7 +124,7 @@ func describeIndex(database string, i schemacheck.InvalidIndex) schemaFinding {
 	case i.Leftover:
 		effect, urgency = "an unfinished REINDEX or DROP INDEX left it behind", 0
 	case i.Unique:
-		effect, urgency = "it may admit duplicate rows, which you must delete before you rebuild it", 2
+		effect, urgency = "it may admit duplicate rows, which you must delete before you rebuild it; new ones then fail", 2
 	}
 	message := fmt.Sprintf("index %s of table %s in database %s is invalid: %s", i.Name, i.Table, database, effect)
 	c := api.CodeInvalidIndex.New(api.Printable(message), api.Printable(sqladmin.PsqlCommand(database, i.RepairSQL())))

@@ -82,8 +82,8 @@ func idleSlotsError(self string, slots []postgres.Slot, diskSize uint64, members
 				fmt.Errorf("%s: start %s, or if it is gone for good pgha member replace %s", text, members[i].Name, members[i].Name))
 			continue
 		}
-		errs = append(errs,
-			fmt.Errorf("%s: bring back its consumer, or drop it: pgha psql --node %s -c \"SELECT pg_drop_replication_slot('%s')\"", text, self, s.Name))
+		errs = append(errs, fmt.Errorf("%s: bring back its consumer, or drop it, after which the consumer needs a new copy: "+
+			"pgha psql --node %s -c \"SELECT pg_drop_replication_slot('%s')\"", text, self, s.Name))
 	}
 	return errors.Join(errs...)
 }

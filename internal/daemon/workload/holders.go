@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
+	"pgha/internal/pg/activity"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/sqladmin"
 )
@@ -25,7 +27,7 @@ const (
 // holder keeps vacuum from removing or freezing rows.
 type holder struct {
 	Kind                 string
-	PID                  int
+	PID                  int // of a slot: its consumer, or 0
 	Name, User, Database string
 	// Position changes whenever the holder advances.
 	Position string
@@ -48,7 +50,7 @@ SELECT CASE WHEN pg_is_in_recovery() THEN 'reader' ELSE 'session' END, pid, pid:
 SELECT 'prepared', 0, gid, coalesce(owner, '')::text, database::text, transaction::text, age(transaction), true
   FROM pg_prepared_xacts WHERE NOT pg_is_in_recovery()
  UNION ALL
-SELECT CASE WHEN a.pid IS NULL THEN 'slot' ELSE 'replica' END, 0, coalesce(a.application_name, slot_name::text), '',
+SELECT CASE WHEN a.pid IS NULL THEN 'slot' ELSE 'replica' END, coalesce(active_pid, 0), coalesce(a.application_name, slot_name::text), '',
        coalesce(database, '')::text, concat(s.xmin, '/', catalog_xmin), greatest(age(s.xmin), age(catalog_xmin)), false
   FROM pg_replication_slots s
   LEFT JOIN pg_stat_activity a ON a.pid = active_pid AND slot_type = 'physical' AND usename = '` + patroni.ReplicationUser + `'
@@ -98,26 +100,46 @@ func (h holder) subject() string {
 	return api.Clip(h.Kind + " " + h.Name)
 }
 
-// describe names the holder, and says how to remove it from a node.
-func (h holder) describe(node string) (name, remedy string) {
+func (h holder) describe() string {
 	owner := fmt.Sprintf("of user %q in database %q", h.User, h.Database)
 	switch h.Kind {
 	case kindSession:
-		return fmt.Sprintf("a transaction in session %d %s", h.PID, owner), terminateRemedy(node, h.PID)
+		return fmt.Sprintf("a transaction in session %d %s", h.PID, owner)
 	case kindReader:
-		return fmt.Sprintf("a reader on the replica, in session %d %s,", h.PID, owner), terminateRemedy(node, h.PID)
+		return fmt.Sprintf("a reader on the replica, in session %d %s,", h.PID, owner)
 	case kindPrepared:
-		return fmt.Sprintf("the prepared transaction %q %s", h.Name, owner), rollbackRemedy(h.Database, h.Name)
+		return fmt.Sprintf("the prepared transaction %q %s", h.Name, owner)
 	case kindSlot:
-		drop := "SELECT pg_terminate_backend(active_pid, 5000), pg_drop_replication_slot(slot_name) FROM pg_replication_slots " +
-			"WHERE slot_name = " + quoteLiteral(h.Name)
-		return "the replication slot " + h.Name + api.Paren(api.Printable(h.Database)),
-			"restart its consumer, or drop the slot, after which the consumer needs a new copy: " + sqladmin.PsqlCommand("postgres", drop)
+		return "the replication slot " + h.Name + api.Paren(api.Printable(h.Database))
 	case kindReplica:
-		return "the replica " + h.Name, "end its oldest transaction: pgha top --node " + h.Name
+		return "the replica " + h.Name
 	default:
-		table := api.Printable(h.Name)
-		return "the temporary table " + table + " " + owner,
-			"reconnect that application, or delete the table with its rows: " + sqladmin.PsqlCommand(h.Database, "DROP TABLE "+table)
+		return "the temporary table " + api.Printable(h.Name) + " " + owner
+	}
+}
+
+// holderRemedy says how to remove a holder. It ends with a command, which changes nothing that a client still uses.
+func (s server) holderRemedy(ctx context.Context, h holder) string {
+	list := "pgha top --once --node " + s.node
+	switch h.Kind {
+	case kindSession, kindReader:
+		all, _ := s.sessions(ctx) // after an error, no session is known to be expendable
+		session, err := activity.Find(all, h.PID, time.Time{})
+		if err != nil {
+			return "see what the session does: " + list + " --all"
+		}
+		return sessionRemedy(s.node, session)
+	case kindPrepared:
+		return rollbackRemedy(h.Database, h.Name)
+	case kindSlot:
+		if h.PID != 0 {
+			return fmt.Sprintf("restart its consumer, which would need a new copy without the slot; it has session %d: %s", h.PID, list)
+		}
+		return "restart its consumer, or drop the slot, after which the consumer needs a new copy: " +
+			sqladmin.PsqlCommand("postgres", "SELECT pg_drop_replication_slot("+quoteLiteral(h.Name)+")")
+	case kindReplica:
+		return "find its oldest transaction: pgha top --once --node " + h.Name
+	default: // its session is alive, because autovacuum drops the temporary tables of others
+		return "reconnect that application, which deletes the table with its rows; to list the sessions: " + list
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"unicode"
 
+	"pgha/internal/pg/activity"
 	"pgha/internal/pg/sqladmin"
 )
 
@@ -23,12 +24,16 @@ func quoteLiteral(text string) string {
 	return prefix + "'" + quoted.String() + "'"
 }
 
-func terminateRemedy(node string, pid int) string {
-	return fmt.Sprintf("end the session, which loses its uncommitted changes: pgha top --node %s --terminate %d", node, pid)
+// sessionRemedy has a command that ends the session only if no more than its transaction is at stake.
+func sessionRemedy(node string, s activity.Session) string {
+	if loss := s.Loss(); loss != "" {
+		return "let it finish, because ending the session " + loss + "; see it and any waiting statements: pgha top --node " + node
+	}
+	return fmt.Sprintf("end the session, which loses its uncommitted changes: pgha top --node %s --terminate %d", node, s.PID)
 }
 
 func rollbackRemedy(database, name string) string {
-	return "unless its transaction manager will commit it, roll it back: " +
+	return "unless its transaction manager will commit it, roll it back, which loses its changes: " +
 		sqladmin.PsqlCommand(database, "ROLLBACK PREPARED "+quoteLiteral(name))
 }
 

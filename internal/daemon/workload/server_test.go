@@ -59,7 +59,7 @@ func (s testServer) block(t *testing.T, sql string) {
 
 func (s testServer) runRemedy(t *testing.T, c api.Condition) {
 	t.Helper()
-	script := strings.ReplaceAll(c.Remedy[strings.Index(c.Remedy, "pgha psql"):], "pgha psql", s.BinDir+"/psql")
+	script := strings.NewReplacer("pgha psql", s.BinDir+"/psql", " --node n1", "").Replace(c.Remedy[strings.Index(c.Remedy, "pgha psql"):])
 	if out, err := s.Command(t.Context(), "/bin/sh", "-c", script).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", c.Remedy, err, out)
 	}
@@ -115,7 +115,11 @@ func TestHolders(t *testing.T) {
 	s.SQL(t, "postgres", "UPDATE pg_class SET relfrozenxid = '3700000000' WHERE relname = 'Old rows'",
 		"UPDATE pg_database SET datfrozenxid = '3700000000' WHERE datname = 'postgres'")
 	requireLasting(t, check.find, `."Old rows"`)
-	s.runRemedy(t, s.explainWraparound(t.Context(), "postgres", api.Wraparound("postgres", "transaction", 13e8)[0]))
+	wraparound := s.explainWraparound(t.Context(), "postgres", api.Wraparound("postgres", "transaction", 13e8)[0])
+	s.runRemedy(t, wraparound)
+	_, err = reader.Exec(t.Context(), `TABLE "Old rows"; DISCARD TEMP`) // only the application gives up its table
+	must.Succeed(t, err)
+	s.runRemedy(t, wraparound)
 	if s.SQL(t, "postgres", "SELECT max(age(datfrozenxid)) < 1e6 FROM pg_database") != "t" {
 		t.Error("the database is still old")
 	}

@@ -44,10 +44,7 @@ func (c *sessionCheck) find(ctx context.Context, now time.Time) (found api.Condi
 	}
 	var sessions []activity.Session
 	if waiting > 0 {
-		err = c.read(ctx, func(conn *pgx.Conn) (err error) {
-			sessions, err = activity.Sessions(ctx, conn)
-			return err
-		})
+		sessions, err = c.sessions(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -69,6 +66,14 @@ func (c *sessionCheck) find(ctx context.Context, now time.Time) (found api.Condi
 	}
 	c.seen = seen
 	return found, nil
+}
+
+func (s server) sessions(ctx context.Context) (all []activity.Session, err error) {
+	err = s.read(ctx, func(conn *pgx.Conn) (err error) {
+		all, err = activity.Sessions(ctx, conn)
+		return err
+	})
+	return all, err
 }
 
 // lockQueue is a first blocker and the clients that wait for it, directly or not.
@@ -124,7 +129,7 @@ func (s server) describeQueue(ctx context.Context, q lockQueue) api.Condition {
 	if err == nil { // the queue may have taken the last connection slot
 		place = "on " + api.Printable(table) + " " + place
 	}
-	remedy := terminateRemedy(s.node, b.PID)
+	remedy := sessionRemedy(s.node, b)
 	switch {
 	case b.PID == 0:
 		remedy = rollbackRemedy(b.Database, b.Prepared)
@@ -147,9 +152,9 @@ func (s server) describeConnections(ctx context.Context, used, slots int) (api.C
 	remedy := "most of them are busy; see what they wait for: pgha top --node " + s.node
 	if idle*2 >= count {
 		sql := "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE state = 'idle' AND usename = " + quoteLiteral(user) +
-			" AND datname = " + quoteLiteral(database)
-		remedy = "shrink that application's pools; to close its idle sessions now: pgha psql --node " + s.node + " -c " +
-			sqladmin.QuoteReadably(sql)
+			" AND datname = " + quoteLiteral(database) + " AND " + activity.ExpendableSQL
+		remedy = "shrink that application's pools; to close its idle sessions now, which lose their settings and temporary tables: " +
+			"pgha psql --node " + s.node + " -c " + sqladmin.QuoteReadably(sql)
 	}
 	message := fmt.Sprintf("%d of %d connection slots are in use; user %q has %d in database %q, %d of them idle",
 		used, slots, user, count, database, idle)

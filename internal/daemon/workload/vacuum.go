@@ -63,10 +63,9 @@ func (c *vacuumCheck) find(ctx context.Context, now time.Time) (found api.Condit
 	seen := sightings{}
 	for _, h := range holders {
 		held := seen.carry(c.seen, h.subject()+" "+h.Position, now)
-		if h.isHarmful(held, state.FreezeTableAge) {
-			name, remedy := h.describe(c.node)
-			message := fmt.Sprintf("%s holds back vacuum by %d transactions", name, h.Age)
-			found = append(found, api.CodeVacuumHeldBack.New(message, remedy).About(h.subject()))
+		if h.isHarmful(held, state.FreezeTableAge) && len(found) < maxFindings {
+			message := fmt.Sprintf("%s holds back vacuum by %d transactions", h.describe(), h.Age)
+			found = append(found, api.CodeVacuumHeldBack.New(message, c.holderRemedy(ctx, h)).About(h.subject()))
 		}
 	}
 	c.seen = seen

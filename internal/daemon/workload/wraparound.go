@@ -33,9 +33,8 @@ func (s server) explainWraparound(ctx context.Context, database string, c api.Co
 		c.Remedy = freezeCommand(database)
 		return c
 	}
-	name, remedy := h.describe(s.node)
-	c.Message += "; " + name + " holds back vacuum"
-	c.Remedy = remedy + " && " + freezeCommand(database)
+	c.Message += "; " + h.describe() + " holds back vacuum"
+	c.Remedy = s.holderRemedy(ctx, h) + " && " + freezeCommand(database)
 	if c.BlocksWrites && h.Kind == kindTemporary {
 		c.Remedy = "only single-user mode can drop the table now: pgha help wraparound"
 	}

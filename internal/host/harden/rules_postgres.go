@@ -93,7 +93,7 @@ func postgresLoginRules() []Rule {
 			ID: "pg-hba-superuser", Title: "Remote superuser logins require a certificate", Profile: Server,
 			Why: "a leaked superuser password compromises the whole cluster", Refs: postgresRefs("5.8"),
 			Items: postgresProbe("superusers that can log in remotely with a password",
-				"none: ALTER ROLE NAME NOSUPERUSER", checkRemoteSuperusers),
+				noSuperusers, checkRemoteSuperusers),
 		},
 		{
 			ID: "pg-hba-last", Title: "The last line of pg_hba.conf rejects all other connections", Profile: Server,
@@ -116,7 +116,7 @@ func postgresLoginRules() []Rule {
 			ID: "pg-password-hashes", Title: "All existing passwords are hashed with SCRAM", Profile: Server,
 			Why: "an md5 hash is enough to log in", Refs: postgresRefs("5.9"),
 			Items: postgresProbe("roles whose password is not hashed with SCRAM",
-				`none: pgha user passwd NAME, or \password in psql`, queryCheck(
+				`none: set the same password again, with \password in psql; its clients must support SCRAM`, queryCheck(
 					"SELECT rolname FROM pg_catalog.pg_authid WHERE rolpassword IS NOT NULL AND rolpassword NOT LIKE 'SCRAM-SHA-256$%' ORDER BY 1")),
 		},
 		{

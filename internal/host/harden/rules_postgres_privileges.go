@@ -15,13 +15,19 @@ import (
 // pghaRoles are the roles that pgha manages and monitors itself.
 const pghaRoles = "('postgres', 'replicator', 'rewinder')"
 
+// closePublicSchemaSQL begins with a grant, because in data from PostgreSQL 14 the database's owner has only that of PUBLIC.
+const closePublicSchemaSQL = "GRANT CREATE ON SCHEMA public TO pg_database_owner; REVOKE CREATE ON SCHEMA public FROM PUBLIC"
+
+const noSuperusers = "none; an application that logs in as one first needs an ordinary owner: pgha help change-owner"
+
+// postgresPrivilegeRules name what a correction takes away instead of its SQL, because only the operator knows who relies on it.
 func postgresPrivilegeRules() []Rule {
 	return []Rule{
 		{
 			ID: "pg-superusers", Title: "postgres is the only superuser", Profile: Server,
 			Why: "a superuser has full access to the server's OS account", Refs: postgresRefs("4.2"),
 			Risk: "nothing is changed",
-			Items: postgresProbe("other superusers", "none: ALTER ROLE NAME NOSUPERUSER", queryCheck(
+			Items: postgresProbe("other superusers", noSuperusers, queryCheck(
 				"SELECT rolname FROM pg_catalog.pg_roles WHERE rolsuper AND rolname <> 'postgres' ORDER BY 1")),
 		},
 		{
@@ -29,7 +35,7 @@ func postgresPrivilegeRules() []Rule {
 			Why: "each attribute can give access to all data", Refs: postgresRefs("4.2", "4.5", "7.1"),
 			Risk: "nothing is changed",
 			Items: postgresProbe("roles with BYPASSRLS, REPLICATION or CREATEROLE",
-				"none: ALTER ROLE NAME NOBYPASSRLS NOREPLICATION NOCREATEROLE", queryCheck(
+				"none; without its attribute, a role sees fewer rows, cannot replicate or cannot manage users", queryCheck(
 					`SELECT rolname || ' (' || concat_ws(' ', CASE WHEN rolbypassrls THEN 'BYPASSRLS' END, CASE WHEN rolreplication THEN 'REPLICATION' END,
 				CASE WHEN rolcreaterole THEN 'CREATEROLE' END) || ')' FROM pg_catalog.pg_roles
 				WHERE (rolbypassrls OR rolreplication OR rolcreaterole) AND NOT rolsuper AND rolname NOT IN `+pghaRoles+` ORDER BY 1`)),
@@ -37,9 +43,11 @@ func postgresPrivilegeRules() []Rule {
 		{
 			ID: "pg-public-schema", Title: "PUBLIC cannot create objects in the schema public", Profile: Server,
 			Why: "any user could plant a function that others call", Refs: postgresRefs("4.8"),
-			Risk: "nothing is changed; this is the default since PostgreSQL 15, but older databases keep their privileges",
-			Items: postgresProbe("schema public open to all", "no: REVOKE CREATE ON SCHEMA public FROM PUBLIC", allDatabasesCheck(
-				`SELECT 'CREATE on public' FROM pg_catalog.pg_namespace n, LATERAL pg_catalog.aclexplode(coalesce(n.nspacl, pg_catalog.acldefault('n', n.nspowner))) a
+			Risk: "nothing is changed; this is the default since PostgreSQL 15, but older databases keep their privileges. " +
+				"To correct one, add each other role that creates objects there to this grant: " + closePublicSchemaSQL,
+			Items: postgresProbe("schema public open to all",
+				"no; migrations then fail unless their role has its own grant: pgha harden show pg-public-schema", allDatabasesCheck(
+					`SELECT 'CREATE on public' FROM pg_catalog.pg_namespace n, LATERAL pg_catalog.aclexplode(coalesce(n.nspacl, pg_catalog.acldefault('n', n.nspowner))) a
 				WHERE n.nspname = 'public' AND a.grantee = 0 AND a.privilege_type = 'CREATE'`)),
 		},
 		{
@@ -47,7 +55,7 @@ func postgresPrivilegeRules() []Rule {
 			Why: "without a search_path, callers can run their own code as the superuser", Refs: postgresRefs("4.3"),
 			Risk: "nothing is changed",
 			Items: postgresProbe("functions with SECURITY DEFINER of a superuser, without search_path",
-				"none: ALTER FUNCTION ... SET search_path = pg_catalog, pg_temp", allDatabasesCheck(
+				"none; give each a search_path that ends with pg_temp, and has every schema that it uses, or it fails", allDatabasesCheck(
 					`SELECT p.oid::regprocedure::text FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_roles r ON r.oid = p.proowner
 				WHERE p.prosecdef AND r.rolsuper AND p.oid >= 16384
 				AND NOT EXISTS (SELECT FROM pg_catalog.unnest(p.proconfig) c WHERE c LIKE 'search_path=%')
@@ -58,14 +66,15 @@ func postgresPrivilegeRules() []Rule {
 			ID: "pg-untrusted-languages", Title: "No untrusted procedural language is installed", Profile: Server,
 			Why: "functions in such a language can read files and run programs", Refs: postgresRefs("1.5", "6.2"),
 			Risk: "nothing is changed",
-			Items: postgresProbe("untrusted languages", "none: DROP EXTENSION", allDatabasesCheck(
+			Items: postgresProbe("untrusted languages", "none; dropping one deletes its functions and their triggers", allDatabasesCheck(
 				"SELECT lanname FROM pg_catalog.pg_language WHERE lanispl AND NOT lanpltrusted ORDER BY 1")),
 		},
 		{
 			ID: "pg-file-access", Title: "Only superusers can access server files and programs", Profile: Server,
 			Why: "this access is equivalent to the server's OS account", Refs: postgresRefs("4.7"),
-			Risk:  "nothing is changed",
-			Items: postgresProbe("access to files and programs", "none: REVOKE the role, DROP EXTENSION", checkFileAccess),
+			Risk: "nothing is changed",
+			Items: postgresProbe("access to files and programs",
+				"none; without the role or extension, COPY with the server's files and tables of file_fdw stop working", checkFileAccess),
 		},
 	}
 }

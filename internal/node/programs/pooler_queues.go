@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"pgha/internal/model/cluster"
+	"pgha/internal/pg/activity"
 	"pgha/internal/pg/pgbouncer"
 	"pgha/internal/pg/sqladmin"
 	"pgha/supervisor"
@@ -45,15 +46,12 @@ func checkPoolExhaustion(mode pgbouncer.Mode, size int, queues []pgbouncer.Queue
 			continue
 		}
 		literal := func(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }
-		terminateSQL := fmt.Sprintf("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state LIKE 'idle in transaction%%' AND usename = %s AND datname = %s",
-			literal(q.User), literal(q.Database))
-		if strings.ContainsAny(terminateSQL, "\"$`\\") {
-			terminateSQL = sqladmin.QuoteShell(terminateSQL)
-		} else {
-			terminateSQL = `"` + terminateSQL + `"`
-		}
-		errs = append(errs, fmt.Errorf("%s: transactions hold all %d connections (pool_size). To terminate idle transactions: pgha psql -c %s",
-			wait, size, terminateSQL))
+		// A working transaction is idle too, between its statements.
+		terminateSQL := "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state LIKE 'idle in transaction%' " +
+			"AND now() - state_change > '5s' AND " + activity.ExpendableSQL +
+			" AND usename = " + literal(q.User) + " AND datname = " + literal(q.Database)
+		errs = append(errs, fmt.Errorf("%s: transactions hold all %d connections (pool_size). "+
+			"To terminate idle transactions, which lose their changes: pgha psql -c %s", wait, size, sqladmin.QuoteReadably(terminateSQL)))
 	}
 	return errors.Join(errs...)
 }

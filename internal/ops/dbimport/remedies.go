@@ -33,7 +33,7 @@ var unqualifiedNamePattern = regexp.MustCompile(`(function [^ .(]+\(.*\)|(relati
 
 // A fixed path could break the function on the source, which the application still uses.
 const searchPathRemedy = "The import runs with an empty search_path. On the source, in a session with the application's search_path, " +
-	"give the calling function its own: ALTER FUNCTION NAME SET search_path FROM CURRENT"
+	"give the calling function its own, unless its callers use different paths: ALTER FUNCTION NAME SET search_path FROM CURRENT"
 
 // withRemedy adds advice to the errors that repeating the command cannot cure.
 func withRemedy(err error) error {

@@ -88,8 +88,8 @@ func decideLogical(l logicalReplication, from int) (losses []string, err error) 
 		}
 		// pg_upgrade checks this only after PostgreSQL has stopped.
 		return nil, cluster.Errorf(cluster.CodeConflict, "pg_upgrade fails on logical slots with unread changes, "+
-			"and these have no consumer that is up to date (%s): start the consumers and let them catch up, or drop a slot: "+
-			"pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", strings.Join(unread, ", "), unread[0])
+			"and these have no consumer that is up to date (%s): start the consumers and let them catch up, or drop a slot, "+
+			"after which its consumer needs a new copy: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", strings.Join(unread, ", "), unread[0])
 	}
 	if len(unread) > 0 {
 		return nil, cluster.Errorf(cluster.CodeConflict, "logical slots cannot be migrated from PostgreSQL %d, "+

@@ -313,8 +313,8 @@ func schemaFailures(output, schema string) (out []string) {
 // knownCheckFailures maps messages of pg_upgrade --check to remedies.
 var knownCheckFailures = []struct{ message, file, advice string }{
 	{"references loadable libraries that are missing", "loadable_libraries.txt",
-		"libraries that databases use are missing: drop the extension (DROP EXTENSION name), " +
-			"or install the package postgresql-%d-NAME on both data nodes"},
+		"libraries that databases use are missing: install the package postgresql-%d-NAME on both data nodes, " +
+			"or, if no application calls its functions, drop the extension (DROP EXTENSION name)"},
 	{"one of the reg* data types", "tables_using_reg.txt", "columns have a type that cannot be carried over: change it to text"},
 	{"contains prepared transactions", "", "there are prepared transactions: COMMIT PREPARED or ROLLBACK PREPARED each (SELECT gid FROM pg_prepared_xacts)"},
 	{"output_plugin_libraries", "disallowed_output_plugins.txt",

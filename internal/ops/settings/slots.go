@@ -16,7 +16,7 @@ func checkWALLevel(node, level string, slots []string) error {
 		return nil
 	}
 	return fmt.Errorf("%s would not start with wal_level=%s, because it has the logical replication slot %s: stop its consumer, "+
-		"then pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"",
+		"which loses its position, then pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"",
 		node, level, strings.Join(slots, ", "), slots[0])
 }
 

@@ -39,6 +39,7 @@ type Session struct {
 	Query             string   `json:"query"`
 	BlockedBy         []int    `json:"blocked_by,omitempty"` // 0 stands for BlockedByPrepared
 	BlockedByPrepared []string `json:"blocked_by_prepared,omitempty"`
+	HoldsAdvisoryLock bool     `json:"holds_advisory_lock,omitempty"` // never set in a [Sample]
 
 	// Depth is the level in the blocking tree. The parent is the closest earlier session with a lower depth.
 	Depth int `json:"depth"`
@@ -108,9 +109,13 @@ SELECT 0, gid, prepared, 'prepared transaction', coalesce(owner, '')::text, data
 // Sessions returns all sessions in the order of the blocking tree. conn needs the privileges of pg_monitor.
 func Sessions(ctx context.Context, conn *pgx.Conn) ([]Session, error) {
 	all, err := readSessions(ctx, conn, sessionsSQL(1000))
+	if err != nil {
+		return nil, err
+	}
 	for i := range all {
 		all[i].Query = CleanQuery(all[i].Query)
 	}
+	err = addAdvisoryLocks(ctx, conn, all)
 	return all, err
 }
 

@@ -23,6 +23,8 @@ func Lines(t api.Top) []string {
 		remedy := fmt.Sprintf("pgha top --node %s --terminate %d", t.Node, s.PID)
 		if s.PID == 0 {
 			remedy = "run COMMIT PREPARED or ROLLBACK PREPARED in its database"
+		} else if loss := s.Loss(); loss != "" {
+			remedy = "let it finish; ending the session " + loss
 		}
 		lines = append(lines, "  -> to release the locks of the first row: "+api.Printable(remedy))
 	}

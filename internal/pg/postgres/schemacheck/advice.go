@@ -34,9 +34,10 @@ var DefaultLimits = Limits{WastedBytes: 64 << 20, DeadRows: 100_000}
 
 // bloatSQL compares a table's pages with those that its rows need, as of the last ANALYZE. A row has 28 bytes of overhead. Padding
 // and the unused ends of pages are unknown, so a table must be three times as large as the estimate.
+// Without SKIP_LOCKED, the vacuum would wait for a dump, and all clients of the table for the vacuum.
 const bloatSQL = `
 SELECT format('%s takes %s for about %s of rows', c.oid::regclass, pg_size_pretty(size), pg_size_pretty(needed)),
-       format('VACUUM (FULL, ANALYZE) %s', c.oid::regclass), size - needed
+       format('VACUUM (FULL, ANALYZE, SKIP_LOCKED) %s', c.oid::regclass), size - needed
   FROM pg_class c,
        LATERAL (SELECT relpages * current_setting('block_size')::int8) s (size),
        LATERAL (SELECT 28 + coalesce(sum(stawidth * (1 - stanullfrac)), 0), count(stawidth) = count(*)
@@ -58,11 +59,12 @@ SELECT format('%s has %s dead and %s live rows (%s)', oid::regclass, dead, live,
  WHERE relkind IN ('r', 'm') AND relpersistence <> 't' AND dead >= $1 AND dead > live / 2`
 
 // duplicatesSQL keeps, of equal indexes, the one that enforces most, and never proposes one that anything depends on.
+// A violation names the oldest unique index, and applications recognize the error by that name.
 // It compares parse trees, because pg_get_indexdef locks the table. PostgreSQL 14 lacks indnullsnotdistinct.
 const duplicatesSQL = `
 SELECT format('%s duplicates %s', indexrelid::regclass, kept::regclass), format('DROP INDEX CONCURRENTLY %s', indexrelid::regclass),
        relpages::int8
-  FROM (SELECT indexrelid, relpages, required, first_value(indexrelid) OVER equal AS kept
+  FROM (SELECT indexrelid, relpages, required, indisunique, first_value(indexrelid) OVER equal AS kept
           FROM pg_index JOIN pg_class c ON c.oid = indexrelid,
                LATERAL (SELECT indisreplident OR indisclustered OR relispartition
                                OR indexrelid IN (SELECT conindid FROM pg_constraint)) r (required)
@@ -71,7 +73,7 @@ SELECT format('%s duplicates %s', indexrelid::regclass, kept::regclass), format(
                                       CASE WHEN indisunique THEN nullif(to_json(pg_index) ->> 'indnullsnotdistinct', 'false') END,
                                       regexp_replace(concat(indexprs, '/', indpred), ':location -?\d+', '', 'g')
                          ORDER BY indisunique DESC, indimmediate DESC, required DESC, indexrelid)) i
- WHERE indexrelid <> kept AND NOT required`
+ WHERE indexrelid <> kept AND NOT required AND NOT (indisunique AND indexrelid < kept)`
 
 // ReadAdvice returns the three weightiest pieces of advice on each topic.
 func ReadAdvice(ctx context.Context, conn *pgx.Conn, limits Limits) ([]Advice, error) {

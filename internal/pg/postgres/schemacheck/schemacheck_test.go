@@ -17,6 +17,7 @@ import (
 
 func TestSchemaChecks(t *testing.T) {
 	s := pgserver.Start(t)
+	t.Run("dependents", func(t *testing.T) { testDependents(t, s) })
 	t.Run("keys", func(t *testing.T) { testKeys(t, s) })
 	t.Run("indexes", func(t *testing.T) { testInvalidIndexes(t, s) })
 	t.Run("names", func(t *testing.T) { testNames(t, s) })
@@ -64,6 +65,10 @@ func testKeys(t *testing.T, s *pgserver.Server) {
 		{"CREATE SEQUENCE t_id_seq; CREATE DOMAIN d int; CREATE TABLE t (a d DEFAULT nextval('t_id_seq'))", 2e9, "93 1 true"},
 		{"CREATE SEQUENCE t_id_seq AS int INCREMENT -1", -2e9, "93 0 false"},
 		{"CREATE SEQUENCE t_id_seq MAXVALUE 100 INCREMENT 60", 61, "100 0 false"},
+		{"CREATE SEQUENCE t_id_seq START 80000000 MAXVALUE 99999999", 80_000_000, ""},
+		{"CREATE SEQUENCE t_id_seq START 80000000 MAXVALUE 99999999", 96_000_000, "80 0 false"},
+		{"CREATE SEQUENCE t_id_seq START -800 MINVALUE -999 INCREMENT -1", -801, ""},
+		{serial + "ALTER SEQUENCE t_id_seq START 2000000000 MAXVALUE 2099999999", 2e9, ""},
 		{serial + "ALTER SEQUENCE t_id_seq CYCLE", 2e9, ""},
 		{"CREATE TABLE t (id bigserial)", 3e9, ""},
 		{"CREATE TEMP TABLE t (id serial)", 2e9, ""},
@@ -74,7 +79,7 @@ func testKeys(t *testing.T, s *pgserver.Server) {
 		got := ""
 		for _, k := range keys {
 			got += fmt.Sprint(int(100*k.Usage()), len(k.Columns), k.NeedsMigration)
-			if k.NeedsMigration {
+			if k.NeedsMigration || k.NearsChosenLimit() {
 				continue
 			}
 			execute(t, app, append(k.WideningSQL(), "SELECT nextval('t_id_seq')")...)
@@ -91,6 +96,39 @@ func testKeys(t *testing.T, s *pgserver.Server) {
 		"BEGIN; LOCK t; DROP SEQUENCE other")
 	if keys, err := ReadScarceKeys(t.Context(), check); err != nil || len(keys) != 1 {
 		t.Errorf("during a migration: %+v, %v", keys, err)
+	}
+}
+
+// testDependents also proves each dependent that has a statement: it works before the change to bigint, and fails after it.
+func testDependents(t *testing.T, s *pgserver.Server) {
+	check, app := connect(t, s), connect(t, s, "SET search_path = k")
+	const (
+		note    = "CREATE FUNCTION note(int) RETURNS int RETURN 1;"
+		trigger = note + "CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM note(NEW.id); RETURN NULL; END';" +
+			"CREATE TRIGGER noted AFTER INSERT ON %s FOR EACH ROW EXECUTE FUNCTION f()"
+	)
+	for _, c := range []struct{ schema, want, statement string }{
+		{`CREATE TABLE "a(b" (id int REFERENCES t); CREATE EXTENSION intarray; CREATE PUBLICATION p;
+		  CREATE FUNCTION f(int8) RETURNS bool LANGUAGE sql AS 'SELECT true'`, "", ""},
+		{fmt.Sprintf(trigger, "t"), "trigger noted on k.t, function k.note(integer)", "INSERT INTO t DEFAULT VALUES"},
+		{"CREATE TABLE u (id int REFERENCES t); CREATE TABLE child () INHERITS (u);" + fmt.Sprintf(trigger, "child"),
+			"trigger noted on k.child, function k.note(integer)", "INSERT INTO child VALUES (1)"},
+		{note, "function k.note(integer)", "SELECT note(id) FROM t"},
+		{"CREATE FUNCTION f() RETURNS TABLE (i int) LANGUAGE plpgsql AS 'BEGIN RETURN QUERY TABLE T; END'", "function k.f()", "SELECT f()"},
+		{"CREATE FUNCTION f(t) RETURNS text LANGUAGE sql AS 'SELECT chr($1.id)'", "function k.f(k.t)", "SELECT f(ROW(65))"},
+		{"CREATE PUBLICATION p FOR TABLE t", "publication p", ""},
+	} {
+		execute(t, app, "CREATE SCHEMA k; CREATE TABLE t (id serial PRIMARY KEY); SELECT setval('t_id_seq', 2000000000)", c.schema, c.statement)
+		keys, err := ReadScarceKeys(t.Context(), check)
+		if err != nil || len(keys) != 1 || strings.Join(keys[0].Dependents, ", ") != c.want {
+			t.Fatalf("%s: got %+v, %v, want %q", c.schema, keys, err, c.want)
+		}
+		execute(t, app, keys[0].WideningSQL()...)
+		fresh := connect(t, s, "SET search_path = k") // without cached plans
+		if _, err := fresh.Exec(t.Context(), c.statement); err == nil && c.statement != "" {
+			t.Errorf("%s works with bigint", c.statement)
+		}
+		execute(t, app, "DROP SCHEMA k CASCADE; DROP PUBLICATION IF EXISTS p")
 	}
 }
 
@@ -167,18 +205,20 @@ func testAdvice(t *testing.T, s *pgserver.Server) {
 		CREATE TABLE d (a int, b text); CREATE INDEX plain ON d (a); ALTER TABLE d ADD PRIMARY KEY (a);
 		CREATE INDEX ON d (a) WHERE a > 0; CREATE INDEX ON d (a, b); CREATE INDEX ON d USING hash (a); CREATE INDEX ON d (upper(b));
 		CREATE INDEX ON d (b); CREATE INDEX ON d (b text_pattern_ops); CREATE INDEX low ON d (lower(b)); CREATE INDEX again ON d (lower(b));
+		CREATE TABLE u (a int); CREATE UNIQUE INDEX named_in_errors ON u (a); ALTER TABLE u ADD UNIQUE (a);
 		DELETE FROM hollow WHERE i % 10 > 0; DELETE FROM stale WHERE i % 2 = 0; SELECT pg_stat_force_next_flush()`,
 		"VACUUM ANALYZE hollow, dense, airy")
 	check, limits := connect(t, s, "SET lock_timeout = '30s'"), Limits{WastedBytes: 1 << 20, DeadRows: 4000}
 	migration := connect(t, s, "BEGIN; LOCK public.hollow, public.stale, public.d")
 	advice, err := ReadAdvice(t.Context(), check, limits)
 	must.Succeed(t, err)
+	execute(t, check, advice[0].SQL) // must not queue behind the lock
 	execute(t, migration, "ROLLBACK")
 	var remedies []string
 	for _, a := range advice {
 		remedies = append(remedies, a.SQL)
 	}
-	const want = "VACUUM (FULL, ANALYZE) public.hollow; VACUUM (ANALYZE) public.stale; " +
+	const want = "VACUUM (FULL, ANALYZE, SKIP_LOCKED) public.hollow; VACUUM (ANALYZE) public.stale; " +
 		"DROP INDEX CONCURRENTLY public.again; DROP INDEX CONCURRENTLY public.plain"
 	if strings.Join(remedies, "; ") != want {
 		t.Fatalf("got %+v, want %s", advice, want)

@@ -39,7 +39,7 @@ WITH RECURSIVE fed (seq, rel, num) AS (
      WHERE attinhcount = 0 AND typoutput IN ('int2out'::regproc, 'int4out'::regproc)
        AND NOT EXISTS (SELECT FROM pg_class WHERE oid = rel AND relpersistence = 't') GROUP BY seq
 )
-SELECT seqrelid, seqrelid::regclass::text, seqmin, seqmax, seqincrement, seqcycle, columns
+SELECT seqrelid, seqrelid::regclass::text, seqmin, seqmax, seqincrement, seqstart, seqcycle, columns
   FROM pg_sequence JOIN pg_class c ON c.oid = seqrelid LEFT JOIN narrow ON seq = seqrelid WHERE relpersistence <> 't' ORDER BY 1`
 
 // valuesSQL takes the same lock as nextval. It returns NULL for an unused sequence, and for one that a migration has locked.
@@ -66,11 +66,14 @@ type Key struct {
 	OID                 uint32
 	Sequence            string
 	Min, Max, Increment int64
+	Start               int64
 	Cycles              bool
 	Columns             []Column // those that are running out
 	Value               int64    `db:"-"`
 	// NeedsMigration is set if the superuser cannot simply change the type of the columns.
 	NeedsMigration bool `db:"-"`
+	// Dependents are the triggers, publications and functions that may rely on the present type of the columns.
+	Dependents []string `db:"-"`
 }
 
 // Column is a column of the type smallint or integer.
@@ -137,6 +140,10 @@ func selectScarce(ctx context.Context, conn *pgx.Conn, keys []Key) (scarce []Key
 			}
 			k.NeedsMigration = k.NeedsMigration || needed
 		}
+		k.Dependents, err = readDependents(ctx, conn, k.Columns)
+		if err != nil {
+			return nil, err
+		}
 		if k.Usage() >= keyThreshold {
 			scarce = append(scarce, k)
 		}
@@ -157,6 +164,8 @@ func (k Key) sequenceUsage() float64 {
 	switch {
 	case k.Cycles:
 		return 0
+	case k.hasChosenLimit() && (k.Value == k.Start || (k.Value > k.Start) == (k.Increment > 0)):
+		return k.usageBetween(k.Start, k.Limit())
 	case k.Increment < 0:
 		return k.usageBetween(k.Max, k.Min)
 	}
@@ -166,7 +175,7 @@ func (k Key) sequenceUsage() float64 {
 func (k Key) columnUsage(c Column) float64 {
 	lowest := -c.Max - 1
 	switch {
-	case k.Cycles && k.Min >= lowest && k.Max <= c.Max:
+	case (k.Cycles || k.hasChosenLimit()) && k.Min >= lowest && k.Max <= c.Max:
 		return 0
 	case k.Increment < 0:
 		return k.usageBetween(0, lowest)
@@ -183,16 +192,32 @@ func (k Key) usageBetween(first, last int64) float64 {
 	return 1 - left/(float64(last)-float64(first))
 }
 
+// Limit returns the bound that the sequence approaches.
+func (k Key) Limit() int64 {
+	if k.Increment < 0 {
+		return k.Min
+	}
+	return k.Max
+}
+
+// hasChosenLimit reports whether the limit is not that of a type, as for numbers that must have eight digits.
+func (k Key) hasChosenLimit() bool {
+	return !slices.Contains([]int64{math.MinInt16, math.MaxInt16, math.MinInt32, math.MaxInt32, math.MinInt64, math.MaxInt64}, k.Limit())
+}
+
+// NearsChosenLimit reports whether the sequence runs out at a limit that the application has set, and may rely on.
+func (k Key) NearsChosenLimit() bool { return k.hasChosenLimit() && k.sequenceUsage() >= keyThreshold }
+
 func (k Key) isWide() bool {
 	return k.Increment > 0 && k.Max == math.MaxInt64 || k.Increment < 0 && k.Min == math.MinInt64
 }
 
-// WideningSQL returns the statements that extend the key to 64 bits, or none if it has them already.
+// WideningSQL returns the statements that extend the key to 64 bits, or none if it has them already. A chosen limit stays.
 func (k Key) WideningSQL() (statements []string) {
 	for _, c := range k.Columns {
 		statements = append(statements, fmt.Sprintf("ALTER TABLE %s ALTER %s TYPE bigint", c.Table, c.Name))
 	}
-	if k.sequenceUsage() < keyThreshold || k.isWide() {
+	if k.sequenceUsage() < keyThreshold || k.isWide() || k.hasChosenLimit() {
 		return statements
 	}
 	bound := "MAXVALUE"

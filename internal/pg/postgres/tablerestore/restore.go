@@ -117,7 +117,8 @@ func withRemedy(err error) error {
 	switch {
 	case function >= 0 && slices.Contains([]string{"42883", "42P01", "42704"}, pg.Code): // an undefined function, table or type
 		return fmt.Errorf("%w in %s. The restore runs with an empty search_path: "+
-			"in a session with the application's search_path, run ALTER FUNCTION … SET search_path FROM CURRENT, and repeat",
+			"if all its callers use one search_path, then in a session with that path, "+
+			"run ALTER FUNCTION … SET search_path FROM CURRENT, and repeat",
 			err, strings.TrimSpace(frames[function]))
 	case pg.Code == "42704": // a role or a tablespace
 		return fmt.Errorf("%w: create that object and repeat the command", err)
