@@ -26,12 +26,12 @@ const (
 	joinAccessRoleSQL = withOwnRoles + `SELECT format('GRANT %I TO %I', access.rolname, own.rolname) FROM access, own WHERE free AND NOT is_member`
 	moveGrantsSQL     = withOwnRoles + `SELECT format('GRANT CONNECT ON DATABASE %1$I TO %2$I; REVOKE CONNECT ON DATABASE %1$I FROM %3$I',
 		datname, CASE WHEN free THEN access.rolname ELSE own.rolname END, pg_get_userbyid(grantee))
-	FROM access, own, admitted WHERE is_member AND grantee = CASE WHEN free THEN own.oid ELSE access.oid END`
+	FROM access, own, admitted WHERE (is_member OR NOT free) AND grantee = CASE WHEN free THEN own.oid ELSE access.oid END`
 	leaveAccessRoleSQL = withOwnRoles + `SELECT format('REVOKE %I FROM %I', access.rolname, own.rolname) FROM access, own WHERE is_member AND NOT free`
 )
 
 // ArrangeOwnAccess moves the privilege CONNECT of pgha's roles to [AccessRole], or back if that role has other members. The roles can
-// connect throughout.
+// connect throughout. A restored dump can bring back a grant to [AccessRole] long after they have left it.
 func ArrangeOwnAccess(ctx context.Context, conn *pgx.Conn) error {
 	for _, query := range []string{joinAccessRoleSQL, moveGrantsSQL, leaveAccessRoleSQL} {
 		if err := execListed(ctx, conn, query); err != nil {

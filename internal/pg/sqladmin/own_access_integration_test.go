@@ -30,6 +30,8 @@ func (s server) testOwnAccess(t *testing.T) {
 		{"CREATE ROLE pgha_probe; CREATE ROLE pgha_pooler; CREATE USER operator; " +
 			"GRANT CONNECT ON DATABASE released TO pgha_probe, pgha_pooler", "portable", false},
 		{"GRANT pg_checkpoint TO operator", "named", true},
+		{"REVOKE CONNECT ON DATABASE released FROM pgha_probe, pgha_pooler; " + // as after the restore of an older dump
+			"GRANT CONNECT ON DATABASE released TO pg_checkpoint", "restored", true},
 		{"REVOKE pg_checkpoint FROM operator", "portable_again", false},
 	} {
 		must.Succeed(t, execAll(t.Context(), conn, step.sql))
