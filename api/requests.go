@@ -15,6 +15,8 @@ type RenewOrder struct {
 type DatabaseRequest struct {
 	Name  string `json:"name"`
 	Owner string `json:"owner,omitempty"` // "" = the superuser
+	// Locale, if set, is a locale of the C library. The database is then a copy of template0, in UTF-8.
+	Locale string `json:"locale,omitzero"`
 }
 
 // DatabaseDrop is the result of dropping a database. The other fields are empty if nothing can bring it back.

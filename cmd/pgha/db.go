@@ -29,13 +29,15 @@ func dbCommand() *cli.Command {
 				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "owner", Usage: "the `USER` that owns the database (see pgha user create)",
 						DefaultText: "the superuser"},
+					&cli.StringFlag{Name: "locale", Usage: "set LC_COLLATE and LC_CTYPE to `LOCALE`, such as C or en_US.UTF-8",
+						DefaultText: "the cluster's"},
 					ifMissingFlag, timeoutFlag, jsonFlag, dryRunFlag,
 				},
 				Action: withArg(checkedNameArg(sqladmin.CheckNewDatabase), func(c *cli.Context, name string) error {
 					if exists, err := skipIfExists(c, "database", name); err != nil || exists {
 						return err
 					}
-					req := api.DatabaseRequest{Name: name, Owner: c.String("owner")}
+					req := api.DatabaseRequest{Name: name, Owner: c.String("owner"), Locale: c.String("locale")}
 					_, raw, err := perform(c, newProgress(), api.OpDatabaseCreate, req)
 					switch {
 					case err != nil:
@@ -57,7 +59,8 @@ func dbCommand() *cli.Command {
 				Name: "url", ArgsUsage: "NAME", Usage: "print the connection settings for a database",
 				Action: withArg(nameArg, showConnStrings),
 				UsageText: "pgha db url shop\n" +
-					"pgha db url --client django shop",
+					"pgha db url --client django shop\n" +
+					"pgha db url --client installer shop",
 				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "client", Usage: "print a configuration for `CLIENT`: " + strings.Join(drivers.Names(), ", ")},
 					&cli.StringFlag{Name: "host", Usage: "connect through the load balancer `HOST`",

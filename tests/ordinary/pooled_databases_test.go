@@ -12,11 +12,13 @@ import (
 
 // testPooledNewDatabases uses new databases at once, and restores their dumps on a server without pgha.
 func testPooledNewDatabases(t *testing.T, c *clustertest.Cluster) {
+	c.MustFail(t, "n1", []string{"db", "create", "--locale", "xx_XX.UTF-8", "sorted"}, "lacks the locale")
 	plain := pgserver.Start(t)
 	plain.SQL(t, "postgres", "CREATE ROLE app")
 	for name, create := range map[string][]string{
 		"pristine": {"psql", "-c", "CREATE DATABASE pristine OWNER app TEMPLATE template0"},
 		"private":  {"db", "create", "--owner", "app", "private"},
+		"sorted":   {"db", "create", "--owner", "app", "--locale", "C.UTF-8", "sorted"},
 	} {
 		c.MustRun(t, "n1", create...)
 		c.ExecAsApp(t, "n1", name, "CREATE TABLE kept (id int)")

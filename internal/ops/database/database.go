@@ -26,9 +26,13 @@ func primaryDialer(ctx context.Context, n *node.Node) (sqladmin.Dial, error) {
 	if err != nil {
 		return nil, err
 	}
+	return dialer(n, primary), nil
+}
+
+func dialer(n *node.Node, m cluster.Member) sqladmin.Dial {
 	return func(ctx context.Context, database string) (*pgx.Conn, error) {
-		return n.ConnectPostgres(ctx, primary, database)
-	}, nil
+		return n.ConnectPostgres(ctx, m, database)
+	}
 }
 
 // convertRefusal turns a sqladmin refusal into a conflict error, and removes the name of the database from pgha's own errors.
@@ -47,7 +51,10 @@ func createDatabase(ctx context.Context, n *node.Node, r *ops.Run, in api.Databa
 	if err != nil {
 		return in, err
 	}
-	if err := sqladmin.CreateDatabase(ctx, dial, in.Name, in.Owner); err != nil {
+	if err := checkDatabase(ctx, n, dial, in); err != nil {
+		return in, err
+	}
+	if err := sqladmin.CreateDatabase(ctx, dial, sqladmin.NewDatabase(in)); err != nil {
 		return in, convertRefusal(err)
 	}
 	owner := cmp.Or(in.Owner, "postgres")

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"pgha/api"
+	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/sqladmin"
 )
@@ -20,7 +21,31 @@ func planDatabase(ctx context.Context, n *node.Node, in api.DatabaseRequest) (ap
 		Title: "Create the database " + in.Name,
 		Steps: []string{fmt.Sprintf("The database belongs to %s, and no other user may connect to it.", cmp.Or(in.Owner, "postgres"))},
 	}
-	return p, convertRefusal(sqladmin.CanCreateDatabase(ctx, dial, in.Name, in.Owner))
+	if in.Locale != "" {
+		p.Steps = append(p.Steps, "It is a copy of template0, with the locale "+in.Locale+" and the encoding UTF8.")
+	}
+	return p, checkDatabase(ctx, n, dial, in)
+}
+
+// checkDatabase also asks each data node for the locale, because a node that lacks it refuses all sessions in the database.
+func checkDatabase(ctx context.Context, n *node.Node, primary sqladmin.Dial, in api.DatabaseRequest) error {
+	if err := sqladmin.CanCreateDatabase(ctx, primary, sqladmin.NewDatabase(in)); err != nil || in.Locale == "" || in.Locale == "C" {
+		return convertRefusal(err)
+	}
+	for _, m := range n.World().Members {
+		if m.Role != cluster.RoleData {
+			continue
+		}
+		switch has, err := sqladmin.HasLocale(ctx, dialer(n, m), in.Locale); {
+		case err != nil:
+			return cluster.Errorf(cluster.CodeConflict,
+				"all data nodes need the locale, but PostgreSQL on %s does not answer (%v): see pgha status", m.Name, err)
+		case !has:
+			return cluster.Errorf(cluster.CodeConflict, "%s lacks the locale %s: choose one that locale -a lists on each data node, "+
+				"or run apt-get install locales-all on them, and then pgha restart --rolling", m.Name, in.Locale)
+		}
+	}
+	return nil
 }
 
 func planUser(ctx context.Context, n *node.Node, in api.UserRequest) (api.Plan, error) {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/internal/base/pgsession"
 )
@@ -41,66 +40,6 @@ func (dial Dial) withConn(ctx context.Context, database string, f func(*pgx.Conn
 	return f(conn)
 }
 
-// CreateDatabase creates a database for owner, or for the superuser if owner is empty. Only the owner and users granted access by
-// [CreateUser] can use it. It returns a [Refusal] if the name is taken or the owner does not exist. Calling it again completes an
-// interrupted creation.
-func CreateDatabase(ctx context.Context, dial Dial, name, owner string) error {
-	if err := CheckNewDatabase(name); err != nil {
-		return &Refusal{err.Error()}
-	}
-	err := dial.withConn(ctx, maintenanceDB, func(conn *pgx.Conn) error { return createDatabase(ctx, conn, name, owner) })
-	if err != nil {
-		return err
-	}
-	// Before PostgreSQL 15, any role may create tables in the public schema.
-	return dial.withConn(ctx, name, func(conn *pgx.Conn) error {
-		if _, err := conn.Exec(ctx, DefaultSearchPath+"REVOKE CREATE ON SCHEMA public FROM PUBLIC"); err != nil {
-			return fmt.Errorf("revoke CREATE on schema public in %s: %w", name, err)
-		}
-		return nil
-	})
-}
-
-// CanCreateDatabase runs the checks of [CreateDatabase] without making changes.
-func CanCreateDatabase(ctx context.Context, dial Dial, name, owner string) error {
-	if err := CheckNewDatabase(name); err != nil {
-		return &Refusal{err.Error()}
-	}
-	return dial.withConn(ctx, maintenanceDB, func(conn *pgx.Conn) error {
-		_, _, err := checkCreateDatabase(ctx, conn, name, owner)
-		return err
-	})
-}
-
-// checkCreateDatabase resolves the owner and reports whether an interrupted creation left the database behind.
-func checkCreateDatabase(ctx context.Context, conn *pgx.Conn, name, owner string) (exists bool, newOwner string, err error) {
-	if owner == "" {
-		owner = "postgres"
-	} else if r, err := lookupRole(ctx, conn, owner); err != nil {
-		return false, owner, err
-	} else if r.actsAs != "" {
-		return false, owner, refuse("%q is a login of %s, and owns nothing itself: use --owner %s", owner, r.actsAs, QuoteShell(r.actsAs))
-	}
-	var currentOwner string
-	var allowsConn, invalid bool
-	const query = "SELECT pg_get_userbyid(datdba), datallowconn, " + pgsession.Invalid + " FROM pg_database WHERE datname = $1"
-	err = conn.QueryRow(ctx, query, name).Scan(&currentOwner, &allowsConn, &invalid)
-	switch {
-	case errors.Is(err, pgx.ErrNoRows):
-		return false, owner, nil
-	case err != nil:
-		return false, owner, fmt.Errorf("look up database %s: %w", name, err)
-	case invalid:
-		return true, owner, refuseInvalid(name)
-	case allowsConn:
-		return true, owner, refuse("database %q already exists, owned by %s: choose another name", name, currentOwner)
-	case currentOwner != owner:
-		return true, owner, refuse("database %q already exists, owned by %s, and does not accept connections: choose another name, "+
-			"or specify its current owner", name, currentOwner)
-	}
-	return true, owner, nil
-}
-
 // DefaultSearchPath prefixes a statement that may fire event triggers, which expect the default search path. The statement itself
 // must use no operator that another role could have defined.
 const DefaultSearchPath = "SET LOCAL search_path TO DEFAULT; "
@@ -111,41 +50,6 @@ const monitorMark = "'monitors all databases; created by pgha'"
 // admitMonitorsSQL lets monitoring users connect to databases. The caller appends a condition.
 const admitMonitorsSQL = `SELECT format('GRANT CONNECT ON DATABASE %I TO %I', datname, rolname) FROM pg_database, pg_roles r
 WHERE shobj_description(r.oid, 'pg_authid') = ` + monitorMark + ` AND NOT datistemplate AND NOT (` + pgsession.Invalid + `) AND `
-
-func createDatabase(ctx context.Context, conn *pgx.Conn, name, owner string) error {
-	exists, owner, err := checkCreateDatabase(ctx, conn, name, owner)
-	if err != nil {
-		return err
-	}
-	if !exists {
-		// Allow no connections until the privileges of PUBLIC are revoked.
-		create := "CREATE DATABASE " + quoteIdent(name) + " OWNER " + quoteIdent(owner) + " ALLOW_CONNECTIONS false"
-		_, err := conn.Exec(ctx, create)
-		if pgErr := (*pgconn.PgError)(nil); errors.As(err, &pgErr) && pgErr.Code == "XX000" { // internal_error
-			// PostgreSQL refuses to copy template1 after a collation version change.
-			_, err = conn.Exec(ctx, create+" TEMPLATE template0")
-		}
-		if err != nil {
-			return fmt.Errorf("create database: %w", err)
-		}
-	}
-	if err := execListed(ctx, conn, admitMonitorsSQL+"datname = $1", name); err != nil {
-		return fmt.Errorf("let the monitoring users into database %s: %w", name, err)
-	}
-	// PgBouncer 1.18 looks up the first client's password in the new database.
-	if err := execListed(ctx, conn, AdmitOwnRoleSQL+"datname = $2", "pgha_pooler", name); err != nil {
-		return fmt.Errorf("let the pooler into database %s: %w", name, err)
-	}
-	for _, sql := range []string{
-		"REVOKE ALL ON DATABASE " + quoteIdent(name) + " FROM PUBLIC",
-		"ALTER DATABASE " + quoteIdent(name) + " ALLOW_CONNECTIONS true",
-	} {
-		if _, err := conn.Exec(ctx, sql); err != nil {
-			return fmt.Errorf("finish creating database %s: %w", name, err)
-		}
-	}
-	return nil
-}
 
 // Database is an entry of [Databases].
 type Database struct {

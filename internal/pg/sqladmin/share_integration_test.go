@@ -27,7 +27,7 @@ func (s server) mustDeny(t *testing.T, user, database, sql string) {
 func (s server) mustCreateShop(t *testing.T, name string) {
 	t.Helper()
 	s.mustCreateUser(t, NewUser{Name: name})
-	if err := CreateDatabase(t.Context(), s.dial, name, name); err != nil {
+	if err := CreateDatabase(t.Context(), s.dial, NewDatabase{Name: name, Owner: name}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -110,7 +110,7 @@ func (s server) testReleasedUsers(t *testing.T) {
 }
 
 func (s server) testSuperusersDatabase(t *testing.T) {
-	if err := CreateDatabase(t.Context(), s.dial, "unowned", ""); err != nil {
+	if err := CreateDatabase(t.Context(), s.dial, NewDatabase{Name: "unowned"}); err != nil {
 		t.Fatal(err)
 	}
 	s.mustCreateUser(t, NewUser{Name: "guest", Database: "unowned"})
@@ -133,7 +133,7 @@ func (s server) testActsAs(t *testing.T) {
 		u.Name, u.Verifier = "app3", mustVerifier(t, password)
 		checkRefusal(t, want, CreateUser(ctx, s.dial, u), want)
 	}
-	checkRefusal(t, "a login as an owner", CreateDatabase(ctx, s.dial, "other", "app2"), "--owner app")
+	checkRefusal(t, "a login as an owner", CreateDatabase(ctx, s.dial, NewDatabase{Name: "other", Owner: "app2"}), "--owner app")
 	if err := DropUser(ctx, s.dial, "app"); err != nil {
 		t.Fatal(err)
 	}
@@ -188,7 +188,7 @@ func (s server) testInvalidDatabase(t *testing.T) {
 	s.mustCreateShop(t, "half")
 	s.mustCreateUser(t, NewUser{Name: "half_reader", Database: "half", ReadOnly: true})
 	s.mustExecAs(t, "postgres", "", "postgres", "UPDATE pg_database SET datconnlimit = -2 WHERE datname = 'half'")
-	checkRefusal(t, "create it again", CreateDatabase(ctx, s.dial, "half", "half"), "pgha db drop half")
+	checkRefusal(t, "create it again", CreateDatabase(ctx, s.dial, NewDatabase{Name: "half", Owner: "half"}), "pgha db drop half")
 	checkRefusal(t, "drop its user", DropUser(ctx, s.dial, "half_reader"), "pgha db drop half")
 	list, err := Databases(ctx, s.dial)
 	if err != nil || !slices.ContainsFunc(list, func(d Database) bool { return d.Name == "half" && d.Invalid }) {

@@ -53,18 +53,18 @@ func TestDatabasesAndUsers(t *testing.T) {
 
 	// Simulate a host upgrade that changed the collation version.
 	s.mustExecAs(t, "postgres", "", "template1", "CREATE TABLE everywhere ()")
-	if err := CreateDatabase(ctx, s.dial, "as_usual", ""); err != nil {
+	if err := CreateDatabase(ctx, s.dial, NewDatabase{Name: "as_usual"}); err != nil {
 		t.Fatal(err)
 	}
 	s.mustExecAs(t, "postgres", "", "as_usual", "TABLE everywhere")
 	s.mustExecAs(t, "postgres", "", "template1", "DROP TABLE everywhere")
 	s.mustExecAs(t, "postgres", "", "postgres", "DROP DATABASE as_usual")
 	s.mustExecAs(t, "postgres", "", "postgres", "UPDATE pg_database SET datcollversion = '1' WHERE datname = 'template1'")
-	checkRefusal(t, "an owner who is not there", CreateDatabase(ctx, s.dial, "shop", "shop"), `no user "shop"`)
+	checkRefusal(t, "an owner who is not there", CreateDatabase(ctx, s.dial, NewDatabase{Name: "shop", Owner: "shop"}), `no user "shop"`)
 	must(CreateUser(ctx, s.dial, user(NewUser{Name: "shop"})))
 	checkRefusal(t, "a name that is taken", CreateUser(ctx, s.dial, user(NewUser{Name: "shop"})), "already")
-	must(CreateDatabase(ctx, s.dial, "shop", "shop"))
-	checkRefusal(t, "a database that is there", CreateDatabase(ctx, s.dial, "shop", "shop"), "already")
+	must(CreateDatabase(ctx, s.dial, NewDatabase{Name: "shop", Owner: "shop"}))
+	checkRefusal(t, "a database that is there", CreateDatabase(ctx, s.dial, NewDatabase{Name: "shop", Owner: "shop"}), "already")
 	checkRefusal(t, "a database that is not there", CreateUser(ctx, s.dial, user(NewUser{Name: "clerk", Database: "nothing"})),
 		`no database "nothing"`)
 	checkRefusal(t, "a reader of nothing", CreateUser(ctx, s.dial, user(NewUser{Name: "clerk", ReadOnly: true})), "--db")
@@ -83,9 +83,9 @@ func TestDatabasesAndUsers(t *testing.T) {
 
 	t.Run("a creation that was interrupted", func(t *testing.T) {
 		s.mustExecAs(t, "postgres", "", "postgres", "CREATE DATABASE half OWNER shop TEMPLATE template0 ALLOW_CONNECTIONS false")
-		checkRefusal(t, "by another owner", CreateDatabase(ctx, s.dial, "half", "clerk"), "owned by shop")
+		checkRefusal(t, "by another owner", CreateDatabase(ctx, s.dial, NewDatabase{Name: "half", Owner: "clerk"}), "owned by shop")
 		checkRefusal(t, "a user for it", CreateUser(ctx, s.dial, user(NewUser{Name: "early", Database: "half"})), "again")
-		must(CreateDatabase(ctx, s.dial, "half", "shop"))
+		must(CreateDatabase(ctx, s.dial, NewDatabase{Name: "half", Owner: "shop"}))
 		s.mustExecAs(t, "shop", password, "half", "CREATE TABLE t (n int)")
 		denied("a stranger connects", s.execAs(t, "stranger", password, "half", "SELECT"))
 	})
