@@ -31,4 +31,5 @@ type Extension struct {
 	Name     string `json:"name"`
 	Version  string `json:"version"`
 	Schema   string `json:"schema"`
+	Update   string `json:"update,omitempty"` // the version to which the primary's files can update it
 }

@@ -20,6 +20,7 @@ const (
 	OpDatabaseDrop     Op[DatabaseRequest, DatabaseDrop]                 = "db-drop"
 	OpDrill            Op[DrillRequest, DrillReport]                     = "drill"
 	OpExtensionAdd     Op[ExtensionRequest, ExtensionRequest]            = "extension-add"
+	OpExtensionUpdate  Op[ExtensionRequest, ExtensionRequest]            = "extension-update"
 	OpExtensionDrop    Op[ExtensionRequest, ExtensionRequest]            = "extension-drop"
 	OpExtensionList    Op[ExtensionRequest, []Extension]                 = "extension-list"
 	OpFailover         Op[FailoverRequest, HandOverResult]               = "failover"

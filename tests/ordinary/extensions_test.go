@@ -43,7 +43,43 @@ func testExtensions(t *testing.T, c *clustertest.Cluster) {
 	c.MustFail(t, "n1", extensionArgs("add", "a;b"), "letters")
 	c.MustFail(t, "n1", []string{"db", "extension", "add", "missing", "cube"}, "does not exist")
 	testExtensionBesideOwnersObjects(t, c)
+	testExtensionUpdate(t, c)
 	testPreloadedExtension(t, c)
+}
+
+// runPrinted runs the pgha command at the end of a text.
+func runPrinted(t *testing.T, c *clustertest.Cluster, text string) {
+	t.Helper()
+	parts := strings.Split(text, ": pgha ")
+	_, err := c.Host("n1").Run(clustertest.Within(t, clustertest.Timeout), "sh", "-c", bin+" "+parts[len(parts)-1])
+	clustertest.Must(t, err)
+}
+
+// testExtensionUpdate updates pg_trgm, and then once more beside a function of the owner, as the refusal advises.
+func testExtensionUpdate(t *testing.T, c *clustertest.Cluster) {
+	const advice = "pgha db extension update app pg_trgm"
+	update := extensionArgs("update", "pg_trgm", "--yes")
+	for _, exposed := range []bool{false, true} {
+		c.MustRun(t, "n1", "psql", "-d", testbed.AppDatabase, "-c", "CREATE EXTENSION pg_trgm SCHEMA public VERSION '1.3'")
+		c.MustFail(t, "n1", extensionArgs("update", "pg_trgm"), "--yes")
+		if list := c.MustRun(t, "n1", "db", "extension", "list"); !strings.Contains(list, advice) {
+			t.Errorf("the list lacks the update:\n%s", list)
+		}
+		if exposed {
+			clustertest.Must(t, execAsOwner(t, c, "CREATE FUNCTION public.own() RETURNS int RETURN 1"))
+			refusal, err := c.Host("n1").Command(clustertest.Within(t, clustertest.Timeout), bin, update...).CombinedOutput()
+			if err == nil {
+				t.Fatalf("the script has run beside a user's function: %s", refusal)
+			}
+			runPrinted(t, c, string(refusal))
+		}
+		c.MustRun(t, "n2", update...)
+		clustertest.Must(t, execAsOwner(t, c, "SELECT strict_word_similarity('a', 'b'); DROP FUNCTION IF EXISTS public.own")) // new in 1.4
+		if list := c.MustRun(t, "n1", "db", "extension", "list"); strings.Contains(list, advice) {
+			t.Errorf("the list still has the update:\n%s", list)
+		}
+		c.MustRun(t, "n1", extensionArgs("drop", "pg_trgm", "--yes")...)
+	}
 }
 
 // testExtensionBesideOwnersObjects adds earthdistance, which requires cube. The owner has created that trusted extension.

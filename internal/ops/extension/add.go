@@ -33,7 +33,7 @@ type work struct {
 
 // inspect checks a request against the database and all data nodes.
 func inspect(ctx context.Context, n *node.Node, in api.ExtensionRequest) (w work, err error) {
-	if err := cmp.Or(checkNames(in), refuseSuperuserOnly(in.Name), node.RequireOneVersion(n.World().Members)); err != nil {
+	if err := checkRequest(n, in); err != nil {
 		return w, err
 	}
 	w.pkg = in.Package
@@ -58,7 +58,7 @@ func inspect(ctx context.Context, n *node.Node, in api.ExtensionRequest) (w work
 			continue
 		}
 		if err := w.inspectNode(ctx, n, m, in); err != nil {
-			return w, refuse("all data nodes need the extension, but PostgreSQL on %s does not answer (%v): see pgha status", m.Name, err)
+			return w, refuseSilentNode(m, err)
 		}
 	}
 	if len(w.lacking) > 0 && w.pkg == "" {
@@ -66,6 +66,10 @@ func inspect(ctx context.Context, n *node.Node, in api.ExtensionRequest) (w work
 			w.lacking[0].Name, in.Name, cluster.ExtensionPackage("NAME", n.Config.PGMajor()))
 	}
 	return w, nil
+}
+
+func refuseSilentNode(m cluster.Member, err error) error {
+	return refuse("all data nodes need the extension, but PostgreSQL on %s does not answer (%v): see pgha status", m.Name, err)
 }
 
 // inspectScripts returns the refusals of [create] early, as far as the installed files allow.
@@ -152,15 +156,16 @@ func (a adder) plan(ctx context.Context, n *node.Node, in api.ExtensionRequest) 
 		p.Steps = append(p.Steps, restart.Steps...)
 		p.Clients, p.Warning = restart.Clients, restart.Warning
 	}
-	p.Steps = append(p.Steps, "The extension and those that it requires are created, unless they exist.", w.describeRights(in)+".")
+	p.Steps = append(p.Steps, "The extension and those that it requires are created, unless they exist.",
+		describeRights(w.owner, in.Name)+".")
 	if w.serialCron {
 		p.Steps = append(p.Steps, "Note: "+serialCronWarning)
 	}
 	return p, nil
 }
 
-func (w *work) describeRights(in api.ExtensionRequest) string {
-	return fmt.Sprintf("The owner %s may %s", w.owner, cmp.Or(recipes[in.Name].rights, "use what the extension offers to every user"))
+func describeRights(owner, extension string) string {
+	return fmt.Sprintf("The owner %s may %s", owner, cmp.Or(recipes[extension].rights, "use what the extension offers to every user"))
 }
 
 func (a adder) add(ctx context.Context, n *node.Node, r *ops.Run, in api.ExtensionRequest) (api.ExtensionRequest, error) {
@@ -183,19 +188,23 @@ func (a adder) add(ctx context.Context, n *node.Node, r *ops.Run, in api.Extensi
 		return in, refuse("a node overrides the settings for %s: see pgha config show", in.Name)
 	}
 	r.IfAborted("the database is unchanged; repeat the command to continue")
-	var undumpable string
+	var undumpable, newer string
 	err = onPrimary(ctx, n, in.Database, func(conn *pgx.Conn) error {
 		if err := createAndGrant(ctx, conn, in, w.owner); err != nil {
 			return err
 		}
-		return conn.QueryRow(ctx, undumpableSQL, in.Name, w.owner).Scan(&undumpable)
+		const query = "SELECT (" + undumpableSQL + "), " + updateSQL + " FROM pg_extension WHERE extname = $1"
+		return conn.QueryRow(ctx, query, in.Name, w.owner).Scan(&undumpable, &newer)
 	})
 	if err != nil {
 		return in, err
 	}
-	r.Report("database %s has the extension %s. %s", in.Database, in.Name, w.describeRights(in))
+	r.Report("database %s has the extension %s. %s", in.Database, in.Name, describeRights(w.owner, in.Name))
 	if w.serialCron {
 		r.Report("warning: %s", serialCronWarning)
+	}
+	if newer != "" {
+		r.Report("note: it keeps its version. For version %s, run: %s", newer, UpdateCommand(in.Database, in.Name))
 	}
 	if undumpable != "" {
 		r.Report("note: the owner cannot read all rows of %s, so its pg_dump needs --exclude-table-data for each", undumpable)

@@ -70,7 +70,7 @@ var superuserOnly = []string{"adminpack", "file_fdw", "pageinspect", "pg_surgery
 func refuseSuperuserOnly(name string) error {
 	if slices.Contains(superuserOnly, name) {
 		return refuse("the right to use %s amounts to superuser access, so pgha does not grant it: "+
-			"to use it as the superuser, create it in pgha psql", name)
+			"to use it as the superuser, create and update it in pgha psql", name)
 	}
 	return nil
 }

@@ -47,14 +47,23 @@ func resolve(ctx context.Context, conn *pgx.Conn, list []member, name, schema st
 // limitLockWaits matters because the application's statements queue behind a waiting one.
 const limitLockWaits = "SET LOCAL lock_timeout = '5s'"
 
-// createAndGrant does all or nothing, provided that the caller closes conn after an error.
 func createAndGrant(ctx context.Context, conn *pgx.Conn, in api.ExtensionRequest, owner string) error {
+	return changeAndGrant(ctx, conn, in, owner, func(members []member) error {
+		if members[len(members)-1].installed {
+			return nil
+		}
+		return guardScripts(ctx, conn, members, func() error { return create(ctx, conn, members) })
+	})
+}
+
+// changeAndGrant does all or nothing, provided that the caller closes conn after an error.
+func changeAndGrant(ctx context.Context, conn *pgx.Conn, in api.ExtensionRequest, owner string, change func([]member) error) error {
 	if _, err := conn.Exec(ctx, "BEGIN;"+limitLockWaits); err != nil {
 		return err
 	}
 	members, err := resolve(ctx, conn, nil, in.Name, in.Schema)
-	if err == nil && !members[len(members)-1].installed {
-		err = create(ctx, conn, members)
+	if err == nil {
+		err = change(members)
 	}
 	for _, m := range members {
 		if err == nil {
@@ -94,11 +103,6 @@ func checkTopologyPath(ctx context.Context, conn *pgx.Conn, members []member) er
 
 // create creates the members that are not installed, in the open transaction of conn.
 func create(ctx context.Context, conn *pgx.Conn, members []member) error {
-	if slices.ContainsFunc(members, member.isInPublic) {
-		if err := holdBackNewCode(ctx, conn); err != nil {
-			return err
-		}
-	}
 	for _, m := range members {
 		if m.installed {
 			continue
@@ -118,8 +122,7 @@ func create(ctx context.Context, conn *pgx.Conn, members []member) error {
 			}
 		}
 	}
-	// Domains and prepared transactions are not held back.
-	return checkExposure(ctx, conn, members)
+	return nil
 }
 
 // configTables is a FROM clause with the tables of the extension $1 whose rows pg_dump reads, as c.

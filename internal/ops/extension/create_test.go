@@ -89,6 +89,7 @@ func TestExtensionsBesideUsers(t *testing.T) {
 	t.Run("uncommitted code", s.testUncommittedCode)
 	t.Run("new code waits", s.testNewCodeWaits)
 	t.Run("pg_cron", s.testCron)
+	t.Run("update", s.testUpdate)
 	t.Run("dropped public", s.testDroppedPublic)
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,6 +34,23 @@ const (
 		WHERE datname = current_database() AND c ~ '^search_path=.*[;()]')`
 )
 
+// guardScripts calls run, which runs scripts of the members in the open transaction of conn, unless they could run a user's code.
+func guardScripts(ctx context.Context, conn *pgx.Conn, members []member, run func() error) error {
+	if slices.ContainsFunc(members, member.isInPublic) {
+		if err := holdBackNewCode(ctx, conn); err != nil {
+			return err
+		}
+	}
+	if err := checkExposure(ctx, conn, members); err != nil {
+		return err
+	}
+	if err := run(); err != nil {
+		return err
+	}
+	// Domains and prepared transactions are not held back.
+	return checkExposure(ctx, conn, members)
+}
+
 // checkExposure refuses if a script of the members could run a user's code. It only reads.
 func checkExposure(ctx context.Context, conn *pgx.Conn, members []member) error {
 	var oddPath bool
@@ -44,33 +62,41 @@ func checkExposure(ctx context.Context, conn *pgx.Conn, members []member) error 
 		if m.isInPublic() {
 			check = checkPublic
 		}
-		if err := check(ctx, conn, m); err != nil {
+		if err := check(ctx, conn, m, members[len(members)-1]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func checkOwnSchema(ctx context.Context, conn *pgx.Conn, m member) error {
+func checkOwnSchema(ctx context.Context, conn *pgx.Conn, m, target member) error {
 	var exposed bool
 	if err := conn.QueryRow(ctx, exposedSQL, m.schema).Scan(&exposed); err != nil || !exposed {
 		return err
 	}
-	return refuse("users own or can create objects in the schema %s of %s, which the superuser could run while it "+
-		"creates the extension: drop or rename that schema, or the users' objects in the extension", m.schema, m.name)
+	remedy := "Drop or rename that schema, or the users' objects in the extension"
+	if target.installed {
+		remedy = updateByHand(conn, target)
+	}
+	return refuse("users own or can create objects in the schema %s of %s, which the extension's script could run as the superuser. %s",
+		m.schema, m.name, remedy)
 }
 
-func checkPublic(ctx context.Context, conn *pgx.Conn, m member) error {
+func checkPublic(ctx context.Context, conn *pgx.Conn, m, target member) error {
 	var objects []string
 	if err := conn.QueryRow(ctx, usersCodeSQL).Scan(&objects); err != nil || len(objects) == 0 {
 		return err
 	}
-	remedy := "Give the extension a schema of its own, as with --schema extensions."
-	if m.installed {
-		remedy = "--schema does not help, because the script also searches the schema of " + m.name + "."
+	const createByHand = "If you trust them, run CREATE EXTENSION in pgha psql, and repeat this command for the owner's rights"
+	remedy := "Give the extension a schema of its own, as with --schema extensions. " + createByHand
+	switch {
+	case target.installed:
+		remedy = updateByHand(conn, target)
+	case m.installed:
+		remedy = "--schema does not help, because the script also searches the schema of " + m.name + ". " + createByHand
 	}
-	return refuse("the extension's script could run these users' objects in the schema public as the superuser:\n%s\n%s "+
-		"If you trust them, run CREATE EXTENSION in pgha psql, and repeat this command for the owner's rights", listObjects(objects), remedy)
+	return refuse("the extension's script could run these users' objects in the schema public as the superuser:\n%s\n%s",
+		listObjects(objects), remedy)
 }
 
 // listObjects returns the first objects, one on each line.
@@ -112,7 +138,7 @@ func holdBackNewCode(ctx context.Context, conn *pgx.Conn) error {
 	})
 	if errors.Is(err, poll.ErrTimeout) {
 		return refuse("the schema public cannot be checked while session %d has uncommitted changes: "+
-			"repeat the command after its transaction (see pgha top), or use --schema", pid)
+			"repeat the command after its transaction (see pgha top), or add a new extension with --schema", pid)
 	}
 	return err
 }

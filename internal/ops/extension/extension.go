@@ -1,4 +1,4 @@
-// Package extension adds PostgreSQL extensions to a database for its owner, and lists and drops them. It grants no right that
+// Package extension adds PostgreSQL extensions to a database for its owner, and lists, updates and drops them. It grants no right that
 // amounts to superuser access, and runs no user's code as the superuser. Every step can be repeated.
 package extension
 
@@ -37,6 +37,11 @@ func checkNames(in api.ExtensionRequest) error {
 	return nil
 }
 
+// checkRequest precedes an addition and an update.
+func checkRequest(n *node.Node, in api.ExtensionRequest) error {
+	return cmp.Or(checkNames(in), refuseSuperuserOnly(in.Name), node.RequireOneVersion(n.World().Members))
+}
+
 func connectToPrimary(n *node.Node) pgsession.Connector {
 	return func(ctx context.Context, database string) (*pgx.Conn, error) {
 		m, err := n.Primary(ctx)
@@ -69,7 +74,7 @@ func onPrimary(ctx context.Context, n *node.Node, database string, do func(*pgx.
 func list(ctx context.Context, n *node.Node, _ *ops.Run, in api.ExtensionRequest) (all []api.Extension, err error) {
 	all = []api.Extension{}
 	read := func(_ string, conn *pgx.Conn) error {
-		rows, _ := conn.Query(ctx, `SELECT current_database(), extname, extversion, nspname
+		rows, _ := conn.Query(ctx, `SELECT current_database(), extname, extversion, nspname, `+updateSQL+`
 			FROM pg_extension JOIN pg_namespace n ON n.oid = extnamespace WHERE extname <> 'plpgsql' ORDER BY 2`)
 		all, err = pgx.AppendRows(all, rows, pgx.RowToStructByPos[api.Extension]) // also returns the error of Query
 		return err

@@ -16,6 +16,7 @@ func Feature(n *node.Node, local *programs.Manager, runner *ops.Runner) ops.Feat
 	return ops.Feature{
 		Operations: []ops.Spec{
 			ops.Implement(api.OpExtensionAdd, ops.Lock|ops.DataNode|ops.Commit, a.plan, a.add),
+			ops.Implement(api.OpExtensionUpdate, ops.Lock|ops.DataNode|ops.Commit, planUpdate, update),
 			ops.Implement(api.OpExtensionDrop, ops.DataNode|ops.Commit, planDrop, drop),
 			ops.Implement(api.OpExtensionList, ops.DataNode|ops.Query, ops.Shows[api.ExtensionRequest]("the extensions"), list),
 		},
