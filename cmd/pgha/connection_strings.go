@@ -97,6 +97,9 @@ func (l login) target(facts clusterFacts) (drivers.Target, error) {
 	if len(t.Addresses) == 0 {
 		return t, nil
 	}
+	if len(facts.status.Direct) > 0 && !l.readOnly {
+		_, t.DirectPort, _ = net.SplitHostPort(facts.status.Direct[0]) // the daemon has joined them
+	}
 	var hosts []string
 	if floating := floatingAddress(facts.status); floating != "" {
 		t.Route, hosts = drivers.Floating, []string{floating}
@@ -207,6 +210,7 @@ func printOverview(w io.Writer, t drivers.Target) error {
 	}
 	fmt.Fprintf(w, "\nOther clients need other settings: pgha db url --client NAME --user %s %s\nNAME is one of: %s\n",
 		sqladmin.QuoteShell(t.User), sqladmin.QuoteShell(t.Database), strings.Join(drivers.Names()[1:], ", "))
+	fmt.Fprintln(w, "For a packaged application, choose installer: it prints the host, the port and the other fields separately.")
 	if t.Route == drivers.HostList {
 		fmt.Fprintln(w, "\nWith one address that follows the primary, applications recover sooner: pgha help floating-ip, pgha help load-balancer")
 	}

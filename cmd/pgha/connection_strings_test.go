@@ -41,6 +41,7 @@ func TestConfigurationFollowsCluster(t *testing.T) {
 	pooler := func(versions ...string) func(*clusterFacts) {
 		return func(f *clusterFacts) { f.pooler, f.poolerVersions = "transaction", versions }
 	}
+	direct := func(f *clusterFacts) { f.pooler, f.status.Direct = "transaction", []string{"10.0.0.1:5434"} }
 	for _, c := range []struct {
 		name, client   string
 		change         func(*clusterFacts)
@@ -59,6 +60,11 @@ func TestConfigurationFollowsCluster(t *testing.T) {
 		{"old pooler", "rails", pooler("1.24.1", "1.18.0"), login{}, `ALTER ROLE "app" SET intervalstyle`, "Warning: Rails cannot"},
 		{"unknown pooler", "jdbc", pooler(), login{}, "prepareThreshold=0", "Warning"},
 		{"new pooler", "rails", pooler("1.24.1", "1.24.1"), login{}, "advisory_locks", "ALTER ROLE"},
+		{"installer", "installer", floating, login{}, "Host:      fd00::100\nPort:      5432\n", "Warning"},
+		{"installer and pooler", "installer", pooler(), login{}, "direct_port=5434", "10.0.0.2"},
+		{"installer and direct port", "installer", direct, login{host: "10.0.0.50"}, "@10.0.0.50:5434/", "Warning"},
+		{"installer of a reader", "installer", direct, login{readOnly: true}, ":5433/", "5434"},
+		{"driver and direct port", "go-pq", direct, login{}, "binary_parameters=yes", "5434"},
 		{"reader beside the pooler", "jdbc", pooler(), login{readOnly: true}, ":5433/", "prepareThreshold"},
 	} {
 		facts := twoNodeFacts()

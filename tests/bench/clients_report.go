@@ -60,14 +60,14 @@ func (r results) clientTable() string {
 	var b strings.Builder
 	for _, client := range clients.Names() {
 		for _, row := range clientRows {
-			if row.system != "pgha" || len(r.clientRunsFor(row.name)) == 0 {
-				continue
-			}
-			fmt.Fprintf(&b, "| %s | %s |", client, row.pooler)
+			cells := ""
 			for _, event := range []string{eventSwitchover, eventPrimary, eventReplica, eventNewProcess} {
-				fmt.Fprintf(&b, " %s |", r.clientCell(row.name, client, event))
+				cells += " " + r.clientCell(row.name, client, event) + " |"
 			}
-			b.WriteString("\n")
+			// A client can be newer than the stored results.
+			if measured := strings.Trim(cells, " –/|") != ""; measured && row.system == "pgha" {
+				fmt.Fprintf(&b, "| %s | %s |%s\n", client, row.pooler, cells)
+			}
 		}
 	}
 	if b.Len() == 0 {

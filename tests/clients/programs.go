@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	_ "github.com/jackc/pgx/v5/pgxpool" // keeps the dependencies of the pgx application in go.mod
+	_ "github.com/lib/pq"               // likewise; version 1.10 is the one in Gitea 1.25
 )
 
 //go:embed testdata/*.*
@@ -44,7 +45,8 @@ var programs = []program{
 	{client: "rails", file: "database.yml", run: []string{"/usr/bin/ruby", "app_rails.rb"}},
 	{client: "hikari", file: "hikari.properties", build: buildHikari, run: []string{"java", quickJIT, "-cp", classPath, "AppHikari"}},
 	{client: "node-postgres", file: "configuration.js", build: buildNode, run: []string{"node", "app_node.js"}},
-	{client: "pgx", file: "configuration.go", header: "package main\n\n", build: buildPgx, run: []string{"./app"}},
+	{client: "pgx", file: "configuration.go", header: "package main\n\n", build: buildGo("app_pgx.go"), run: []string{"./app"}},
+	{client: "go-pq", file: "configuration.go", header: "package main\n\n", build: buildGo("app_pq.go"), run: []string{"./app"}},
 }
 
 // Names lists the clients that have an application.
@@ -85,10 +87,12 @@ func buildHikari(ctx context.Context, dir string) error {
 	return runIn(ctx, dir, "javac", "-J"+quickJIT, "-cp", classPath, "AppHikari.java")
 }
 
-// buildPgx runs in this process's directory, so that pgha's go.mod selects the version of pgx.
-func buildPgx(ctx context.Context, dir string) error {
-	return runIn(ctx, "", "env", "CGO_ENABLED=0", "go", "build", "-trimpath", "-ldflags=-s -w", "-o", filepath.Join(dir, "app"),
-		filepath.Join(dir, "app_pgx.go"), filepath.Join(dir, "configuration.go"))
+// buildGo builds in this process's directory, so that pgha's go.mod selects the version of the driver.
+func buildGo(source string) func(context.Context, string) error {
+	return func(ctx context.Context, dir string) error {
+		return runIn(ctx, "", "env", "CGO_ENABLED=0", "go", "build", "-trimpath", "-ldflags=-s -w", "-o", filepath.Join(dir, "app"),
+			filepath.Join(dir, source), filepath.Join(dir, "application.go"), filepath.Join(dir, "configuration.go"))
+	}
 }
 
 func buildNode(ctx context.Context, dir string) error {

@@ -22,6 +22,8 @@ type Client struct {
 	ListNote string
 	Password string // where the password goes, if not into PGPASSWORD
 	Untested bool
+	// UnknownDriver is set if the configuration must suit any driver. It has separate fields, and avoids the pooler if it can.
+	UnknownDriver bool
 	// Note applies to each configuration, and CANote to those with pgha's CA.
 	Note, CANote string
 }
@@ -60,6 +62,11 @@ var Clients = []Client{
 	},
 	{Name: "pgx", Title: "pgx (Go)", Form: "Go code", UserTimeoutOption: socketOption, Unprepared: "default_query_exec_mode=exec"},
 	{
+		Name: "go-pq", Title: "lib/pq (Go)", Form: "Go code around a URL", OneAddress: true, UserTimeoutOption: socketOption,
+		Pooled: "binary_parameters=yes",
+		Note:   "A packaged application, such as Miniflux, takes only the URL. It then needs the sysctls of --client installer.",
+	},
+	{
 		Name: "npgsql", Title: "Npgsql (.NET)", Form: "a connection string", Untested: true,
 		ReplyOption: "Command Timeout", Pooled: "No Reset On Close=true",
 		Note: "Timeout also limits the wait for a free connection of the pool. Raise it if requests can queue for longer.",
@@ -72,5 +79,11 @@ var Clients = []Client{
 			"--reply-timeout a running statement can wait for a failed host for over two hours.",
 		CANote: "Prisma looks for sslcert in the directory of schema.prisma, and reads only its first certificate. Before a " +
 			"rotation of the CA, change to the adapter, which accepts the file with both CAs.",
+	},
+	{
+		Name: "installer", Title: "a packaged application", Form: "separate fields, and a short URL", UnknownDriver: true,
+		OneAddress: true, HostKeepAlive: true, Password: "its own field, or into the variable PGPASSWORD",
+		CANote: "If no field takes that file, put its full path into the application's environment variable PGSSLROOTCERT " +
+			"(pgha help applications).",
 	},
 }

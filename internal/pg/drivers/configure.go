@@ -15,6 +15,8 @@ import (
 type Configuration struct {
 	Name string `json:"name"`
 	Text string `json:"configuration"`
+	// Fields repeats Text for scripts, if that consists of separate fields.
+	Fields Fields `json:"fields,omitzero"`
 	// SQL, if set, must run once before the application starts. The user may run it.
 	SQL string `json:"sql,omitempty"`
 	// Sysctls, as NAME=VALUE, belong on the client's host. They set the TCP timers that Text cannot.
@@ -22,6 +24,16 @@ type Configuration struct {
 	// NeedsOneAddress is set if Text names a single node, so that the application cannot survive the loss of that node.
 	NeedsOneAddress bool     `json:"needs_one_address"`
 	Notes           []string `json:"notes"`
+}
+
+// Fields are what the installer of a packaged application asks for, besides the password.
+type Fields struct {
+	Host        string `json:"host"`
+	Port        string `json:"port"`
+	Database    string `json:"database"`
+	User        string `json:"user"`
+	SSLMode     string `json:"sslmode"`
+	SSLRootCert string `json:"sslrootcert"`
 }
 
 // Names returns the names of all clients.
@@ -51,6 +63,10 @@ func (c Client) Configure(t Target) (Configuration, error) {
 	if c.OneAddress {
 		out.NeedsOneAddress = t.Route == HostList
 		t = t.firstAddress()
+	}
+	if c.UnknownDriver {
+		t = t.pastPooler()
+		out.Fields = newView(t).Fields()
 	}
 	v := newView(t)
 	text, err := render(c.Name, v)

@@ -134,9 +134,12 @@ func TestNamesStayText(t *testing.T) {
 			strings.Contains(text, "<%") {
 			t.Fatalf("%s: %+v, %v", text, rails, err)
 		}
-		code := "package main\n\n" + configure(t, "pgx", target).Text + "\n"
-		if formatted, err := format.Source([]byte(code)); err != nil || string(formatted) != code {
-			t.Fatalf("%s: %v", code, err)
+		target.Pooled, target.Batch = rng.IntN(2) == 0, rng.IntN(2) == 0
+		for _, client := range []string{"pgx", "go-pq"} {
+			code := "package main\n\n" + configure(t, client, target).Text + "\n"
+			if formatted, err := format.Source([]byte(code)); err != nil || string(formatted) != code {
+				t.Fatalf("%s: %v", code, err)
+			}
 		}
 	}
 }

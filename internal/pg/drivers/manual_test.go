@@ -47,6 +47,9 @@ func manualTable(t *testing.T) string {
 		if c.SetsIntervalStyle {
 			pooled = append(pooled, "`IntervalStyle` for the user")
 		}
+		if c.UnknownDriver {
+			pooled = append(pooled, "the direct port")
+		}
 		forPooler := cmp.Or(strings.Join(pooled, "; "), "-")
 		table += fmt.Sprintf("| %s | `%s` | %s | %s | %s | %s |\n", title, c.Name, form, list, limit, forPooler)
 	}

@@ -18,6 +18,14 @@ func (c Client) notes(v view, out Configuration) (notes []string) {
 		add("Warning: the pooler refuses statement_timeout in a connection's settings. First run this statement, which applies to all "+
 			"new sessions of the user in this database, including migrations:\n\n    %s", out.SQL)
 	}
+	switch {
+	case !c.UnknownDriver:
+	case v.Pooled:
+		add("Warning: this port leads to the pooler, through which many applications fail, such as Gitea and Miniflux. " +
+			"Open the direct port, and print these fields again: pgha config set direct_port=5434")
+	case v.DirectPort != "":
+		add("Port %s is the direct port, which never uses the pooler. Your own firewall or load balancer must pass it too.", v.DirectPort)
+	}
 	if out.NeedsOneAddress {
 		add("Warning: %s cannot use a list of hosts, so the application is down whenever %s is. It needs one address that follows the "+
 			"primary: set a floating address (pgha help floating-ip), or name a load balancer with --host.", c.Title, v.Hosts())
@@ -45,7 +53,7 @@ func (c Client) notes(v view, out Configuration) (notes []string) {
 			"statements, that waits %.0f s for a lock or a slow statement. For such jobs, add --batch to the command db url.",
 			c.UserTimeoutOption, v.UserTimeout().Seconds())
 	}
-	if v.Pooled {
+	if v.Pooled && !c.UnknownDriver {
 		add("The pooler resets each session after every transaction. Run migrations and pg_dump through the direct port: pgha help pooler")
 	}
 	if c.Untested {
@@ -73,6 +81,9 @@ func (c Client) sysctlNote(v view, sysctls []string) string {
 		strings.Join(sysctls, "\n    "), wait, v.Host.Silence().Seconds())
 	if c.ReplyOption != "" && !v.Batch {
 		note += " If you cannot set them, use --reply-timeout."
+	}
+	if c.UnknownDriver {
+		note += " A Go program sets its own keepalives, with which a running statement can still wait for 150 s."
 	}
 	return note
 }

@@ -3,6 +3,7 @@ package drivers
 import (
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 )
@@ -41,7 +42,22 @@ type Target struct {
 	PoolerPrepares, PoolerKeepsIntervalStyle bool
 	// RejectsOptions is set if the addresses lead to the pooler in any mode, which refuses settings in a connection string.
 	RejectsOptions bool
+	// DirectPort, if set, leads past the pooler to the same server.
+	DirectPort string
 	Variant
+}
+
+// pastPooler returns the target on its direct port, if it has one.
+func (t Target) pastPooler() Target {
+	if t.DirectPort == "" {
+		return t
+	}
+	t.Pooled, t.RejectsOptions = false, false
+	t.Addresses = slices.Clone(t.Addresses)
+	for i := range t.Addresses {
+		t.Addresses[i].Port = t.DirectPort
+	}
+	return t
 }
 
 // view is a Target as the templates see it.
@@ -55,6 +71,10 @@ func (v view) CA() string {
 		return systemCAFile
 	}
 	return CAFile
+}
+
+func (v view) Fields() Fields {
+	return Fields{Host: v.Hosts(), Port: v.Ports(), Database: v.Database, User: v.User, SSLMode: "verify-full", SSLRootCert: v.CA()}
 }
 
 // NoPreparedStatements reports whether the driver must not prepare named statements.

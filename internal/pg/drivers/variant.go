@@ -36,6 +36,6 @@ func (c Client) CheckVariant(v Variant) error {
 			names = append(names, other.Name)
 		}
 	}
-	return fmt.Errorf("%s detects a failed host without --reply-timeout: omit the flag, or choose one of %s with --client",
+	return fmt.Errorf("--reply-timeout does not apply to %s: omit the flag, or choose one of %s with --client",
 		c.Name, strings.Join(names, ", "))
 }
