@@ -82,6 +82,9 @@ func testPooledClients(t *testing.T, c *clustertest.Cluster) {
 		c.RequireNoLostCommits(t)
 	})
 
+	c.Scenario(t, "a limit on postgres", func(t *testing.T) { testLimitOnPostgres(t, c) })
+	c.Scenario(t, "a packaged application", func(t *testing.T) { testPackagedApplication(t, c) })
+
 	c.MustRun(t, "n1", "psql", "-d", "app", "-c", "DROP TABLE wide")
 	c.MustRun(t, "n1", "config", "set", "--yes", "pooler=off")
 }

@@ -66,6 +66,7 @@ func (m *Manager) poolerAuthJob() schedule.Job {
 	}
 	stop := func() {
 		state = lookupState{}
+		m.n.SetFindings(api.CodePoolerLogins, nil)
 		m.clearUnless(m.isPrimary(), api.CodePoolerRole)
 	}
 	// Before the settings are read, the pooler could seem to be off.
@@ -98,12 +99,15 @@ type poolerDatabase struct {
 	Open bool // the pooler's role may connect
 	// Grants counts that role's privileges inside the database. It shows without a session there that a lookup has come or gone.
 	Grants int
+	// Limit is -1 for none. Sessions is counted only for a limit on [pgbouncer.AuthDatabase].
+	Limit, Sessions int
 }
 
 const poolerGrantsSQL = "SELECT count(*) FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass AND refobjid = to_regrole($1)"
 
 // poolerDatabasesSQL lists the databases for the role $1. $2 comes last if $3 is set, and otherwise first.
-const poolerDatabasesSQL = `SELECT oid, datname, has_database_privilege(to_regrole($1), oid, 'CONNECT') IS TRUE, coalesce(count, 0)
+const poolerDatabasesSQL = `SELECT oid, datname, has_database_privilege(to_regrole($1), oid, 'CONNECT') IS TRUE, coalesce(count, 0),
+	datconnlimit, CASE WHEN datname = $2 AND datconnlimit >= 0 THEN pg_stat_get_db_numbackends(oid) ELSE 0 END
 FROM pg_database LEFT JOIN (SELECT dbid, count(*) FROM pg_shdepend
 	WHERE refclassid = 'pg_authid'::regclass AND refobjid = to_regrole($1) GROUP BY dbid) grants ON dbid = oid
 WHERE ` + pgsession.Connectable + ` ORDER BY (datname = $2) = $3`
@@ -132,6 +136,7 @@ func (m *Manager) applyLookups(ctx context.Context, s *lookupState) error {
 	if err != nil {
 		return fmt.Errorf("list databases: %w", withRoleRemedy(err))
 	}
+	m.n.SetFindings(api.CodePoolerLogins, findBlockedLogins(s.input.pooled, all))
 	var errs []error
 	for _, db := range all {
 		install, remove := s.plan.changes(db.Name)

@@ -67,6 +67,7 @@ func Feature(n *node.Node, watcher *postgres.Watcher) ops.Feature {
 		job("check locks and connections", sessionInterval, sessions.find, api.CodeLockQueue, api.CodeConnectionsHigh),
 		job("check what holds back vacuum", vacuumInterval, vacuum.find, api.CodeVacuumHeldBack, api.CodeMultiXactMembers),
 		crashJob(n, watcher),
+		poolerErrorsJob(n),
 	}}
 }
 

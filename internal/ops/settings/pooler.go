@@ -109,12 +109,16 @@ func TransactionPoolingNotes(versions ...string) (notes []string) {
 		notes = append(notes, fmt.Sprintf("prepared statements fail with PgBouncer %s: turn them off in JDBC, pgx, psycopg 3, asyncpg "+
 			"and Rails, which use them by default", version))
 	} else {
-		notes = append(notes, "a driver's prepared statements work, unless it sends PREPARE or DEALLOCATE as SQL")
+		notes = append(notes, "the prepared statements of Rails and psycopg 3 fail, as with any client that sends PREPARE or DEALLOCATE "+
+			"as SQL: turn them off. Those of JDBC, pgx and asyncpg work")
 	}
 	return append(notes,
+		"queries with parameters fail with Go's lib/pq, which Gitea and Miniflux use, unless its URL has binary_parameters=yes",
 		"Django's server-side cursors fail: set DISABLE_SERVER_SIDE_CURSORS",
 		"a setting made with SET, also by a framework, is lost after its transaction, without an error: use SET LOCAL or ALTER ROLE",
 		"pg_dump can write an incomplete dump, and migration tools lose their locks: "+
 			"connect them to the direct port (pgha config set direct_port=5434)",
+		"first move each packaged application to the direct port too, unless its manual supports transaction pooling: "+
+			"pgha db url --client installer DATABASE",
 		"with the pooler on, pgha db url --client NAME prints the settings for each driver; see also pgha help pooler")
 }
