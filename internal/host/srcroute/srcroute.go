@@ -23,6 +23,8 @@ import (
 const (
 	// table is the number of pgha's routing table, "pgha" in ASCII.
 	table = 0x70676861
+	// protocol keeps systemd-networkd from deleting the rules and routes whenever it configures a link.
+	protocol = unix.RTPROT_KERNEL
 	// mainPriority is that of the kernel's rule for the main table.
 	mainPriority = 32766
 )
@@ -52,7 +54,8 @@ func Sync(own netip.Addr, peers []netip.Addr, ports []uint16) error {
 
 // Remove deletes the rules and routes of [Sync].
 func Remove() error {
-	return errors.Join(apply(netlink.FAMILY_V4, nil, nil), apply(netlink.FAMILY_V6, nil, nil))
+	routesErr := syncRoutes(netlink.FAMILY_ALL, nil) // apply skips routes whose rules are gone
+	return errors.Join(routesErr, apply(netlink.FAMILY_V4, nil, nil), apply(netlink.FAMILY_V6, nil, nil))
 }
 
 // correctedRoute returns the host's route to peer with own as its source, if the host would choose another source. Its lookups have no
@@ -74,7 +77,8 @@ func correctedRoute(own, peer netip.Addr) (_ netlink.Route, needed bool) {
 	}
 	path := paths[0]
 	route := netlink.Route{
-		Table: table, Dst: netlink.NewIPNet(peer.AsSlice()), Src: own.AsSlice(), LinkIndex: path.LinkIndex, Gw: path.Gw, MTU: path.MTU,
+		Table: table, Protocol: protocol, Dst: netlink.NewIPNet(peer.AsSlice()), Src: own.AsSlice(),
+		LinkIndex: path.LinkIndex, Gw: path.Gw, MTU: path.MTU,
 	}
 	if path.Gw != nil {
 		route.SetFlag(netlink.FLAG_ONLINK) // the table has no route to the gateway
@@ -148,6 +152,7 @@ func rulesFor(family, priority int, ports []uint16) (rules []netlink.Rule) {
 	for _, port := range slices.Compact(slices.Sorted(slices.Values(ports))) {
 		rule := netlink.NewRule()
 		rule.Family, rule.Priority, rule.Table = family, priority, table
+		rule.Protocol = protocol
 		rule.IifName = "lo" // not forwarded
 		rule.Dport = netlink.NewRulePortRange(port, port)
 		if family == netlink.FAMILY_V4 {

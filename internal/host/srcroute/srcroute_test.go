@@ -89,6 +89,12 @@ func (n network) test(t *testing.T) {
 	expectNoTrace()
 
 	must.Succeed(t, sync(peer))
+	ip("rule delete dport 5442 protocol kernel")
+	ip("rule delete dport 8432 protocol kernel")
+	must.Succeed(t, Remove())
+	expectNoTrace()
+
+	must.Succeed(t, sync(peer))
 	ip("address flush dev lan")
 	must.Succeed(t, sync(peer))
 	expectNoTrace()
