@@ -27,7 +27,7 @@ func quoteLiteral(text string) string {
 // sessionRemedy has a command that ends the session only if no more than its transaction is at stake.
 func sessionRemedy(node string, s activity.Session) string {
 	if loss := s.Loss(); loss != "" {
-		return "let it finish, because ending the session " + loss + "; see it and any waiting statements: pgha top --node " + node
+		return "end the session only if it will not finish, because that " + loss + "; to see it: pgha top --once --node " + node
 	}
 	return fmt.Sprintf("end the session, which loses its uncommitted changes: pgha top --node %s --terminate %d", node, s.PID)
 }

@@ -24,7 +24,7 @@ func Lines(t api.Top) []string {
 		if s.PID == 0 {
 			remedy = "run COMMIT PREPARED or ROLLBACK PREPARED in its database"
 		} else if loss := s.Loss(); loss != "" {
-			remedy = "let it finish; ending the session " + loss
+			remedy = "end it only if it will not finish (pgha help top), because that " + loss
 		}
 		lines = append(lines, "  -> to release the locks of the first row: "+api.Printable(remedy))
 	}
