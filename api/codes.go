@@ -81,6 +81,8 @@ const (
 	CodeProcessFailing       Code = "process_failing"
 	CodeProcessStart         Code = "process_start"
 	CodePortTaken            Code = "port_taken"
+	CodeContainerNetwork     Code = "container_network"
+	CodePatroniUntested      Code = "patroni_untested"
 	CodeDatabaseInvalid      Code = "database_invalid"
 	CodeDependencyMissing    Code = "dependency_missing"
 	CodeUnsafeSetting        Code = "unsafe_setting"
@@ -110,6 +112,8 @@ const (
 	CodeConnectionsHigh   Code = "connections_high"
 	CodePasswordExpiring  Code = "password_expiring"
 	CodeCronStopped       Code = "cron_stopped"
+	CodePoolerLogins      Code = "pooler_logins"
+	CodePoolerStatements  Code = "pooler_statements"
 )
 
 // Codes of daemon components. Each is active from a failed attempt until the next successful one.
@@ -175,6 +179,7 @@ const (
 	CodePatroniUnfit         Code = "patroni_unfit"
 	CodeHAProxyConfiguration Code = "haproxy_configuration"
 	CodeHAProxyRouting       Code = "haproxy_routing"
+	CodePrimaryPath          Code = "primary_path"
 	CodeBypass               Code = "bypass"
 	CodeConnectionTracking   Code = "connection_tracking"
 	CodeFloatingAddress      Code = "floating_address"
@@ -233,7 +238,8 @@ var clusterCodes = []CodeInfo{
 		redundancy().alerts("PghaNoReplica", "PghaPromiseBroken", "PghaNoPrimary"),
 	critical(CodeCommitsMissing, "there is no primary, and the node lacks acknowledged commits").alerts("PghaNoPrimary"),
 	warning(CodeNodeLossUncovered, "the loss of the node would stop writes").redundancy().alerts("PghaNodeLossNotCovered", "PghaPausedForLong"),
-	critical(CodeMemberUnreachable, "pgha on the node does not answer").restart().alerts("PghaNodeDown"),
+	critical(CodeMemberUnreachable, "pgha on the node does not answer: it is down, or [the path is broken](networks.md#a-broken-path)").
+		restart().alerts("PghaNodeDown"),
 	critical(CodeAddressLost, "the host no longer has the node's address").alerts("PghaNodeDown"),
 	critical(CodeClockWrong, "the node's [clock](runbooks/wrong-clock.md) is more than a minute from the majority's").check("clock-offset"),
 	critical(CodeClockDisputed, "clocks are more than a minute apart, and none has a majority").check("clock-offset"),
@@ -276,7 +282,7 @@ var clusterCodes = []CodeInfo{
 	critical(CodeArchivingFillsDisk, "unarchived WAL is filling the disk").alerts("PghaBackupDiskFills"),
 	warning(CodeWALGap, "a range of WAL (subject) is missing in the store").alerts("PghaBackupGap"),
 	critical(CodeBackupDamaged, "a backup (subject) has page checksum errors").check("backup-checksums"),
-	critical(CodeCommitsLost, "the primary has lost commits that [a replica (subject) still has](kept-data.md)"),
+	critical(CodeCommitsLost, "the primary has lost commits that [a replica (subject) still has](kept-data.md)").check("data"),
 	note(CodeDataKept, "data that the primary may lack was [moved aside](kept-data.md)"),
 	critical(CodeDataDamaged, "a node has [damaged or missing pages](runbooks/damaged-data.md)").check("data"),
 	warning(CodeBackupOverdue, "the last backup is older than 26 hours plus the duration of a full one").alerts("PghaBackupOld"),
@@ -301,6 +307,9 @@ var nodeCodes = []CodeInfo{
 	warning(CodeProcessStart, "a supervised program (subject) cannot be started or adopted").alerts("PghaProxyDown"),
 	critical(CodeStartBlocked, "pgha or PostgreSQL (subject) runs, but [would not start again](troubleshooting.md#the-next-start)").check("next-start"),
 	critical(CodePortTaken, "another program holds a port of the node").check("ports"),
+	note(CodeContainerNetwork,
+		"[containers](networks.md#containers) in a network (subject) of a data node cannot reach the database through their own host").application(),
+	note(CodePatroniUntested, "the installed Patroni is [newer than the tested versions](runbooks/upgrade-postgres.md#a-new-patroni)"),
 	note(CodeDatabaseInvalid, "an interrupted `DROP DATABASE` has left a database that can only be dropped").check("invalid-databases"),
 	warning(CodeDependencyMissing, "the host lacks a locale, library or similar (subject); critical if a database would fail there").
 		or(SeverityCritical).check("extensions"),
@@ -333,6 +342,10 @@ var applicationCodes = []CodeInfo{
 	finding(CodeConnectionsHigh, "85% of the connection slots are in use; the message names the largest user"),
 	finding(CodePasswordExpiring, "the password of a user (subject) that has sessions expires within a week, or has expired"),
 	finding(CodeCronStopped, "the scheduler of [pg_cron](extensions.md#pg_cron) has not run on the primary for a minute"),
+	finding(CodePoolerLogins,
+		"the connection limit of the database `postgres` is nearly used up, which [blocks pooled logins](pooler.md#objects-created-in-your-databases)"),
+	finding(CodePoolerStatements,
+		"statements of a user (subject) fail because they rely on state that [the pooler](pooler.md#restrictions-for-applications) does not keep"),
 }
 
 // The meaning of a component's code continues "the node fails at".
@@ -402,6 +415,8 @@ var componentCodes = []CodeInfo{
 		title("the installed Patroni would not start"),
 	warning(CodeHAProxyConfiguration, "configuring HAProxy"),
 	warning(CodeHAProxyRouting, "routing clients to the primary").alerts("PghaProxyNoPrimary"),
+	warning(CodePrimaryPath, "[reaching the primary's PostgreSQL](networks.md#a-broken-path), so its `/lb` returns 503").
+		title("network").check("network"),
 	warning(CodeFloatingAddress, "holding or announcing the [floating IP address](floating-ip.md#monitoring), running its hook, or preparing the reset of its connections; critical while its interface on the primary has no carrier").
 		or(SeverityCritical).check("floating-ip"),
 	warning(CodeDirectPort, "opening the direct port"),

@@ -83,7 +83,7 @@ func (m MemberStatus) Unfit(subject string) string {
 
 // EtcdText returns the member's role in etcd.
 func (m MemberStatus) EtcdText() string {
-	if !m.Reachable && m.Waiting == "" && m.Voter() {
+	if !m.Reachable && m.PathFault == "" && m.Waiting == "" && m.Voter() {
 		return m.Etcd + " (down)"
 	}
 	if m.EtcdLeader {

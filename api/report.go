@@ -164,6 +164,10 @@ type Report struct {
 	Repository Repository `json:"repository,omitzero"`
 	// Recovery is set on a data node that has no quorum or is out of service, once the node has examined itself.
 	Recovery RecoverySource `json:"recovery,omitzero"`
+	// Reaches lists the members that have answered this node steadily. To the others, it shows that a silent member runs.
+	Reaches []string `json:"reaches,omitempty"`
+	// UntestedPatroni is the installed version of Patroni, if it is newer than those that the node's pgha was tested with.
+	UntestedPatroni string `json:"untested_patroni,omitempty"`
 }
 
 // PartEtcdData prefixes the problem of a node whose etcd data has diverged.

@@ -215,6 +215,16 @@ type MemberStatus struct {
 	Recovery     RecoverySource `json:"recovery,omitzero"`
 	// Work is that of [PostgresReport].
 	Work pgwork.Work `json:"work,omitzero"`
+	// PathFault is set if the member is not reachable although its daemon runs. It has the cause, or else the evidence.
+	PathFault string `json:"path_fault,omitempty"`
+}
+
+// LargePacketsLost describes a path that carries only small packets.
+const LargePacketsLost = "large packets are lost in an MTU black hole"
+
+// DescribePathFault says that the member runs, and that the node from cannot reach it.
+func (m MemberStatus) DescribePathFault(from string) string {
+	return "pgha runs on " + m.Name + ", but " + from + " cannot reach it" + Paren(m.PathFault)
 }
 
 // DescribeStopped says that the member's PostgreSQL does not run.

@@ -35,7 +35,7 @@ func (d *Daemon) upgradeHost() upgrade.Host {
 			return d.lastReconcile
 		},
 		HostProblems: func() []string {
-			keys := append([]string{"other firewall", "source address"}, floating.HostProblems...)
+			keys := append([]string{"other firewall", "source address", api.CodePrimaryPath.Label()}, floating.HostProblems...)
 			keys = append(keys, databases.SlotProblems...)
 			keys = append(keys, nextstart.HostProblems...)
 			if d.databases != nil {

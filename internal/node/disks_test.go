@@ -8,7 +8,7 @@ import (
 )
 
 func TestLastDiskFailure(t *testing.T) {
-	p := &Peers{last: map[string]api.Report{}}
+	p := newTestPeers()
 	first, second := time.Unix(2000, 0), time.Unix(1000, 0) // a boot may set the clock back
 	p.recordDiskNotice("n2", diskNotice{Started: first, Message: "/data is read-only"})
 	for _, step := range []struct {

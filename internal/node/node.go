@@ -91,6 +91,7 @@ func New(paths config.Paths, cfg config.File, state config.State, log *slog.Logg
 	}
 	n.Peers = Peers{n: n, last: map[string]api.Report{}, deltaBase: map[string]api.Recent{}, unreachable: map[string]bool{}}
 	n.Peers.clocks = map[string]clockReading{}
+	n.Peers.paths = map[string]*pathState{}
 	n.Pacer.MarkActive()
 	return n
 }

@@ -35,6 +35,7 @@ type Peers struct {
 	last        map[string]api.Report // by name; timestamps use the local clock
 	deltaBase   map[string]api.Recent // base for the next incremental report
 	unreachable map[string]bool       // the last request failed
+	paths       map[string]*pathState // has the keys of unreachable
 	diskNotices map[string]diskNotice // until another daemon of that member reports
 	// archived is from the last report of a primary. After a switchover, that member's reports no longer have it.
 	archived   string
@@ -93,7 +94,7 @@ func (p *Peers) Jobs() []schedule.Job {
 			p.fetchAll(ctx, p.fetchIncremental, p.membersIn(true))
 			return nil
 		},
-	}}
+	}, p.pathJob()}
 }
 
 // membersIn returns the members of the other sites, or those of this node's site.
@@ -191,7 +192,7 @@ func (p *Peers) fetchAll(
 	defer p.mu.Unlock()
 	for _, m := range members {
 		if _, ok := out[m.Name]; !ok && m.Name != p.n.Config.Name {
-			p.unreachable[m.Name] = true
+			p.recordAnswer(m.Name, false)
 		}
 	}
 	return out
@@ -210,7 +211,7 @@ func (p *Peers) RecordReports(reports map[string]api.Report) {
 			p.archived, p.archivedAt = r.Postgres.Archive.Last, r.At
 		}
 		reports[name], p.last[name] = r, r
-		delete(p.unreachable, name)
+		p.recordAnswer(name, true)
 		if !r.Started.Equal(p.diskNotices[name].Started) {
 			delete(p.diskNotices, name)
 		}

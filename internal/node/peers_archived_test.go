@@ -11,7 +11,7 @@ import (
 func TestArchivedSurvivesDemotion(t *testing.T) {
 	const last = "000000010000000000000008"
 	for age, want := range map[time.Duration]string{time.Second: last, time.Hour: ""} {
-		p := Peers{last: map[string]api.Report{}}
+		p := newTestPeers()
 		primary := api.Report{At: time.Now().Add(-age)}
 		primary.Postgres.Archive = &api.ArchiveReport{Last: last}
 		p.RecordReports(map[string]api.Report{"n1": primary})

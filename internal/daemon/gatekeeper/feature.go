@@ -32,6 +32,7 @@ func (k *Keeper) Feature(n *node.Node, syncFloating func() netip.Addr) ops.Featu
 		DataJobs: []schedule.Job{
 			k.reaperJob(),
 			k.readersJob(),
+			k.primaryPathJob(),
 			k.backlogJob(),
 			k.replayMeterJob(),
 			k.sizesJob(),

@@ -51,8 +51,8 @@ func (t *Telemetry) cachedReport(ctx context.Context) api.Recent {
 // BuildReport collects this node's state. It needs no quorum and no peer, and returns within a second or two even if a component hangs.
 func (t *Telemetry) BuildReport(ctx context.Context) api.Report {
 	r := api.Report{Name: t.Config.Name, Role: t.Config.Role, Version: api.Version, PID: os.Getpid(), At: time.Now(),
-		StatedAddr: t.Config.Address,
-		Started:    t.parts.Started, Waiting: t.WaitReason(), Generation: t.Generations().Joined,
+		StatedAddr: t.Config.Address, Reaches: t.Peers.SteadilyReached(),
+		Started: t.parts.Started, Waiting: t.WaitReason(), Generation: t.Generations().Joined,
 		Conditions: slices.Concat(t.Conditions(), t.diskConditions(), t.Findings())}
 	if t.Config.Role == cluster.RoleData {
 		t.reportDataNode(ctx, &r)

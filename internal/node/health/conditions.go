@@ -25,7 +25,7 @@ func clusterConditions(o observation, f nextstep.Facts) (out api.Conditions) {
 		out = append(out, m.Data.Conditions(m.Name)...)
 		out = append(out, lossConditions(o, f, m)...)
 	}
-	out = slices.Concat(out, o.dates.causes, withReplacement(f, o.dates.unreachable(o.members)), stoppedServers(o, f))
+	out = slices.Concat(out, o.dates.causes, brokenPaths(o), withReplacement(f, o.dates.unreachable(o.members)), stoppedServers(o, f))
 	for _, m := range o.members {
 		out = append(out, memberConditions(o, f, m)...)
 	}
@@ -129,9 +129,9 @@ func topologyConditions(o observation) api.Conditions {
 	return nil
 }
 
-// unreachableMembers returns a condition for each member whose daemon does not answer. They share one line.
+// unreachableMembers returns a condition for each member whose daemon may be down. They share one line.
 func unreachableMembers(members []api.MemberStatus) (out api.Conditions) {
-	for _, step := range nextstep.StartHosts(unreachableNames(members, func(api.MemberStatus) bool { return true })...) {
+	for _, step := range nextstep.StartHosts(unreachableNames(members, func(m api.MemberStatus) bool { return !isCutOff(m) })...) {
 		c := api.CodeMemberUnreachable.New(step.Node+" does not answer", nextstep.StartRemedy)
 		out = append(out, c.On(step.Node).ShownAs(step.Text))
 	}

@@ -73,6 +73,7 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	}
 	o.applyEvidence(reports)
 	o.dates = observeDates(n, w.Members, reports)
+	o.applyPathFaults(n, reports)
 	s.ActiveSite = o.applySites(w, n.Peers.WithLastReports(reports))
 	if o.leader == "" && o.unreachableLeader == "" {
 		o.promoting = w.View.Leader
@@ -122,7 +123,7 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	}
 	notes := slices.Concat(longWork(o.members), updateNotes, pendingRestarts(o.members), uninspectedDatabases(o.members),
 		w.Major.Conditions(), invalidDatabases(o.evidence[o.leader]), caNotes(w, self.Trusted, n.Now()), s.Backups.KeyConditions(),
-		keptData(o.members))
+		keptData(o.members), untestedPatroni(w.Members, reports))
 	s.Conditions = slices.Concat(first, verdictConditions(o, v), notes).Merged()
 	s.ToDo = slices.Concat(first.Lines(), v.todo, notes.Lines())
 	s.Findings = collectFindings(w, reports, n.Now())

@@ -20,6 +20,8 @@ func describeOutage(o observation, f nextstep.Facts, v verdict) verdict {
 		return describeUnknown(o, v)
 	case f.Quorum == nextstep.QuorumElecting:
 		v.outage, v.text = api.CodeEtcdElection, "etcd is electing a leader: clients cannot write until it has one"
+	case f.Quorum == nextstep.QuorumLost && slices.ContainsFunc(o.members, isCutOffVoter):
+		return describeBrokenPaths(o, v)
 	case f.Quorum == nextstep.QuorumLost:
 		return describeQuorumLoss(o, v)
 	case f.Restoring != nil:
@@ -36,6 +38,9 @@ func describeOutage(o observation, f nextstep.Facts, v verdict) verdict {
 	case o.unreachableLeader != "":
 		v.outage = api.CodePrimaryUnreachable
 		v.text = fmt.Sprintf("the primary %s does not answer: clients cannot write through this node", o.unreachableLeader)
+		if slices.Contains(unreachableNames(o.members, isCutOff), o.unreachableLeader) {
+			v.durability = api.Promise{Mode: v.durability.Mode, Text: "not known here, because " + o.unreachableLeader + " may still be serving"}
+		}
 	case o.leader == "":
 		v.outage, v.text = api.CodeNoPrimary, "there is no primary: clients cannot write"
 	}
@@ -76,7 +81,7 @@ func explainOutage(o observation, v verdict) verdict {
 	var related api.Conditions
 	switch v.outage {
 	case api.CodeNoPrimary, api.CodePrimaryUnreachable:
-		related = slices.Concat(o.dates.unreachable(o.members), o.reported, o.problems.With(api.CodeMaintenance))
+		related = slices.Concat(brokenPaths(o), o.dates.unreachable(o.members), o.reported, o.problems.With(api.CodeMaintenance))
 		if o.paused && len(causes) == 0 {
 			related = append(related, v.conditions.With(api.CodePostgresStopped)...)
 		}

@@ -25,6 +25,8 @@ func Decide(f Facts) api.NextSteps {
 		return restoreRedundancy(f)
 	case len(f.LockedOut) > 0: // the members that seem lost may be serving
 		return removeObstacles(f)
+	case len(cutOffMembers(f)) > 0:
+		return repairPaths(f)
 	case IsSiteLost(f.Members):
 		return afterSiteLoss(f)
 	case f.Quorum == QuorumUnknown, f.Quorum == QuorumElsewhere:
@@ -153,7 +155,7 @@ func runsAsPrimary(m api.MemberStatus) bool { return m.Postgres == api.Primary &
 // rescue returns the steps that bring back a copy of the data or a missing vote. They lose nothing.
 func rescue(f Facts) (steps api.NextSteps) {
 	silent := f.membersWhere(func(m api.MemberStatus) bool {
-		return !m.Reachable && !m.Remote && (isDataNode(m) || f.Quorum == QuorumLost)
+		return !m.Reachable && m.PathFault == "" && !m.Remote && (isDataNode(m) || f.Quorum == QuorumLost)
 	})
 	steps = StartHosts(names(silent)...)
 	for _, m := range f.Members {

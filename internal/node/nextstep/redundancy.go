@@ -46,6 +46,8 @@ func ForMember(f Facts, m api.MemberStatus) api.NextSteps {
 		return nil
 	case slices.Contains(f.LockedOut, m.Name):
 		return removeObstacles(f)
+	case m.PathFault != "":
+		return api.NextSteps{RepairPath(f.Self, m)}
 	case !m.Reachable:
 		return append(StartHosts(m.Name), Replace(f, m)...)
 	case m.Name == f.Primary:

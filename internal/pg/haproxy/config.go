@@ -285,6 +285,7 @@ func Render(c Config) ([]byte, error) {
 		Backends    []backend
 		CheckSocket string
 		RoleTTL     time.Duration
+		MarkTTL     time.Duration
 		Waiting     string
 		Live        string
 		Hope        string
@@ -296,7 +297,7 @@ func Render(c Config) ([]byte, error) {
 	}{
 		Config: c, On: c.bind, T: t, StatsHash: statsPasswordHash(c.StatsUser, c.StatsPassword), Waiting: placeholderServer,
 		Live: backendLive, Hope: backendGrace, Patience: t.graceSeconds(), CheckSocket: c.SocketPath + ".check", RoleTTL: RoleTTL,
-		Files: 2*3*c.MaxConn + reservedFDs, Loopback: loopback, Here: loopback,
+		Files: 2*3*c.MaxConn + reservedFDs, Loopback: loopback, Here: loopback, MarkTTL: UnreachableTTL,
 		Backends: []backend{
 			// No CutWhenDown: a restarting or hung Patroni fails its checks while PostgreSQL keeps serving. Only
 			// Runtime.ShutdownSessions closes sessions to a primary, after another node has taken over. A demoted primary closes

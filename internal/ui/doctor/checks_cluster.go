@@ -9,6 +9,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/diskcheck"
+	"pgha/internal/base/netpath"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/haproxy"
@@ -52,8 +53,9 @@ var clusterChecks = []Check{
 	},
 	{
 		ID: checkMembers, Group: "cluster", Subject: "that every node answers",
-		Impact:  "While a node is down, the cluster may not survive another failure.",
-		Remedy:  "Start the host, or pgha on it. If the machine is lost for good, replace it: pgha help replace-a-vm.",
+		Impact: "While a node is down or cut off, the cluster may not survive another failure.",
+		Remedy: "Start the host, or pgha on it. If pgha runs there: pgha help networks. " +
+			"If the machine is lost for good, replace it: pgha help replace-a-vm.",
 		cluster: decideMembers,
 	},
 	{
@@ -120,7 +122,7 @@ var clusterChecks = []Check{
 	},
 	{
 		ID: "sync", Group: "cluster", Subject: "that acknowledged commits are on two nodes",
-		causes:  []string{checkMembers, checkPostgres, checkProcesses, checkNetwork, checkSize},
+		causes:  []string{checkMembers, checkPostgres, checkProcesses, checkNetwork, checkSize, "data"},
 		Impact:  "Until a replica is in sync again, the loss of the primary loses commits.",
 		Remedy:  "Bring the replica back; it catches up automatically. pgha status shows its lag.",
 		cluster: decideSync,
@@ -173,7 +175,7 @@ var clusterChecks = []Check{
 	},
 	{
 		ID: "problems", Group: "cluster", Subject: "problems reported by the nodes",
-		needs: []string{srcPgha}, causes: []string{checkLosses, checkMembers},
+		needs: []string{srcPgha}, causes: []string{checkLosses, checkMembers, checkNetwork},
 		Impact: "A pgha component has failed and is retrying.",
 		Remedy: "The finding describes the problem; pgha logs shows when it began.",
 		node:   func(_ *Observation, f *Facts) verdict { return decideProblems(f.Pgha.Report) },
@@ -219,6 +221,7 @@ func decideMembers(o *Observation) verdict {
 		s, _ := o.memberStatus(m.Name)
 		tried, hostUp := probeOutcome(o, m.Name)
 		cause, locked := lockedOut(o, m.Name)
+		cutOff := decideCutOff(o, s)
 		switch {
 		case locked:
 			vs = append(vs, render(cause))
@@ -228,9 +231,13 @@ func decideMembers(o *Observation) verdict {
 		case m.State == cluster.StateJoining:
 			vs = append(vs, warn(m.Name+" has not finished joining",
 				"run pgha join there again, or remove the node: pgha member remove "+m.Name))
+		case cutOff.severity != OK:
+			vs = append(vs, cutOff)
 		case s.Reachable:
 			vs = append(vs, verdict{severity: Unknown, message: m.Name + " answers, but cannot be checked: " + reason,
 				command: "pgha upgrade, if it runs an older version"})
+		case o.pathState(o.LocalNode, m.Name) == netpath.Open:
+			vs = append(vs, critical("pgha on "+m.Name+" accepts connections, but does not answer", "on "+m.Name+": pgha doctor"))
 		case hostUp:
 			vs = append(vs,
 				critical("pgha on "+m.Name+" does not answer, but its host is up", "on "+m.Name+": systemctl start pgha, then pgha doctor"))

@@ -23,9 +23,8 @@ var networkChecks = []Check{
 	{
 		ID: checkNetwork, Group: "network", Subject: "that the nodes reach each other, both ways",
 		needs: []string{srcNetwork}, causes: []string{checkMembers, checkProcesses, checkPostgres},
-		Impact: "With one-way connectivity, a node may vote but not replicate, or replicate but not vote.",
-		Remedy: "Open the port between the two hosts. Check pgha firewall show, other host firewalls and cloud security groups. " +
-			"pgha help requirements lists the ports.",
+		Impact:  "Over a broken path, a node may vote but not replicate, or replicate but not vote.",
+		Remedy:  "The finding names a blocked port, an MTU black hole or a wrong source address. pgha help networks has the repair of each.",
 		cluster: decideNetwork,
 	},
 	{
@@ -111,41 +110,6 @@ func formatPorts(ps []uint16) string {
 		out = append(out, fmt.Sprint(p))
 	}
 	return strings.Join(out, ", ")
-}
-
-func decideNetwork(o *Observation) verdict {
-	failed := map[[2]string][]Probe{}
-	for name, f := range o.Nodes {
-		for _, r := range f.Reached {
-			_, silent := o.NodeErrors[r.Member]
-			_, up := probeOutcome(o, r.Member)
-			if r.Error == "" || silent && (!up || r.What == serviceAPI || r.What == serviceEtcd) || isExpectedFailure(o, r) {
-				continue
-			}
-			if _, locked := lockedOut(o, r.Member); locked || len(suspectClocks(o)) > 0 && isTLSFailure(r) { // the port is open
-				continue
-			}
-			failed[[2]string{name, r.Member}] = append(failed[[2]string{name, r.Member}], r)
-		}
-	}
-	var vs []verdict
-	for _, pair := range slices.SortedFunc(maps.Keys(failed), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }) {
-		var services []string
-		var numbers []uint16
-		for _, r := range failed[pair] {
-			services = append(services, fmt.Sprintf("%s (%d)", r.What, r.Port))
-			numbers = append(numbers, r.Port)
-		}
-		direction := ""
-		if _, back := failed[[2]string{pair[1], pair[0]}]; !back && o.Nodes[pair[1]] != nil {
-			direction = ", although the reverse direction works"
-		}
-		vs = append(vs, critical(fmt.Sprintf("%s cannot reach %s: %s%s: %s",
-			pair[0], pair[1], strings.Join(services, ", "), direction, failed[pair][0].Error),
-			fmt.Sprintf("let TCP %s through from %s to %s: check pgha firewall show and any other firewall between them",
-				formatPorts(numbers), pair[0], pair[1])))
-	}
-	return combine(vs...)
 }
 
 // isExpectedFailure reports whether a probe failed because the target's gate is closed or its process is stopped. Other checks

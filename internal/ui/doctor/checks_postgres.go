@@ -92,14 +92,14 @@ var postgresChecks = []Check{
 		ID: "long-transactions", Group: "PostgreSQL", Subject: "long-running transactions",
 		needs: []string{srcPostgres}, dataOnly: true,
 		Impact: "VACUUM cannot remove rows deleted since the transaction began: tables bloat and queries slow down.",
-		Remedy: "Check with the session's owner, then terminate it: SELECT pg_terminate_backend(PID) in pgha psql.",
+		Remedy: "Check with the session's owner, because it may be a dump. pgha top --terminate PID says what is lost, and asks first.",
 		node: func(_ *Observation, f *Facts) verdict {
 			t := f.Postgres.Oldest
 			if t.Age < maxTransactionAge {
 				return verdict{}
 			}
 			return warn(fmt.Sprintf("a transaction has been open for %s: %s", formatDuration(t.Age), t.Who),
-				fmt.Sprintf("pgha psql --node %s -c 'SELECT pg_terminate_backend(%d)'", f.Node, t.PID))
+				fmt.Sprintf("see what session %d does: pgha top --node %s", t.PID, f.Node))
 		},
 	},
 	{
@@ -114,7 +114,7 @@ var postgresChecks = []Check{
 				return verdict{}
 			}
 			return warn(fmt.Sprintf("a prepared transaction has been pending for %s: %s", formatDuration(t.Age), t.Who),
-				"roll the transaction back in its database: ROLLBACK PREPARED")
+				"unless its transaction manager will commit it, discard its changes in its database: ROLLBACK PREPARED")
 		},
 	},
 	{
@@ -136,9 +136,9 @@ var postgresChecks = []Check{
 		},
 	},
 	{
-		ID: "data", Group: "PostgreSQL", Subject: "that no node is known to have damaged or missing pages",
-		Impact:  "Queries on that node fail or miss rows. A failover to it still happens.",
-		Remedy:  damageRemedy,
+		ID: "data", Group: "PostgreSQL", Subject: "that no node is known to have lost pages or commits",
+		Impact:  "Queries fail or miss rows on the node that has lost data. It can still be the primary.",
+		Remedy:  damageRemedy + " If the primary has lost commits: pgha help kept-data.",
 		cluster: fromStatus(api.CodeDataDamaged, api.CodeCommitsLost),
 	},
 	{
@@ -292,7 +292,7 @@ func decideSlots(o *Observation, f *Facts) verdict {
 	var vs []verdict
 	for _, s := range f.Postgres.Slots {
 		lost := api.LostSlot(f.Node, s.Name)
-		drop := fmt.Sprintf("bring back the slot's consumer, or drop the slot: "+
+		drop := fmt.Sprintf("bring back the slot's consumer, or drop the slot, after which the consumer needs a new copy: "+
 			"pgha psql --node %s -c \"SELECT pg_drop_replication_slot('%s')\"", f.Node, s.Name)
 		if slices.ContainsFunc(o.dataNodes(), func(m cluster.Member) bool { return patroni.SlotName(m.Name) == s.Name }) {
 			drop = "bring that node back; if it is gone for good: pgha member remove"

@@ -105,3 +105,20 @@ func TestCriticalConditionIsNeverDowngraded(t *testing.T) {
 		}
 	}
 }
+
+// The replica has the only copy of these commits, so no finding may blame it or advise replacing its data.
+func TestLostCommitsDoNotBlameReplica(t *testing.T) {
+	lost := api.CodeCommitsLost.New("the primary n1 has lost commits that n2 still has", "pgha help kept-data").On("n1").About("n2")
+	o := healthyCluster()
+	o.Status.Health, o.Status.Conditions = api.Degraded, api.Conditions{lost}
+	o.Status.Promise = api.Promise{Mode: "sync", Text: "commits are on n1 alone"}
+	replica := &o.Status.Members[1]
+	replica.Ahead, replica.NotStreaming, replica.Timeline = true, true, 2
+	o.Nodes["n1"].Postgres.Standbys = nil
+	o.Nodes["n1"].Postgres.Slots[0].Active = false
+	out := printReport(o)
+	if !strings.HasPrefix(out, "CRITICAL: "+lost.Message+" [data]") || !strings.Contains(out, "-> "+lost.Remedy) ||
+		strings.Count(out, "->") != 1 || strings.Count(out, "n2") != 1 || strings.Contains(out, "that node") {
+		t.Error(out)
+	}
+}

@@ -257,7 +257,7 @@ var postgresCases = []checkCase{
 	}, Warning, "session 77 blocks other sessions: 3 waiting", "pgha top --node n1"},
 	{"long-transactions", "old", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.Oldest = Transaction{Age: 5 * time.Hour, Who: "app in app, idle in transaction", PID: 77}
-	}, Warning, "5 hours: app in app", "pg_terminate_backend(77)"},
+	}, Warning, "5 hours: app in app", "session 77 does: pgha top --node n1"},
 	{"prepared-transactions", "old", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.Prepared = Transaction{Age: 5 * time.Hour, Who: "'x' of app"}
 	}, Warning, "'x' of app", "ROLLBACK PREPARED"},

@@ -15,6 +15,9 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/netpath"
+	"pgha/internal/base/poll"
+	"pgha/internal/host/firewall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/pg/haproxy"
@@ -28,6 +31,8 @@ const (
 	servicePostgres = "PostgreSQL"
 
 	probeTimeout = 2 * time.Second
+	// dropWindow covers the retransmitted SYN of the other members, which probe at the same time.
+	dropWindow = 1500 * time.Millisecond
 )
 
 // readNetwork probes the required ports of every other member, with this node's certificate where TLS needs it.
@@ -36,14 +41,15 @@ func readNetwork(ctx context.Context, s *localNode) (applyFunc, error) {
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, 2*probeTimeout)
+	defer cancel()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var out []Probe
+	paths := map[string]netpath.State{}
 	probe := func(m cluster.Member, port uint16, service string, f func(context.Context, string, *Probe) error) {
 		wg.Go(func() {
 			r := Probe{Member: m.Name, Port: port, What: service}
-			ctx, cancel := context.WithTimeout(ctx, 2*probeTimeout)
-			defer cancel()
 			if err := f(ctx, netip.AddrPortFrom(m.Addr, port).String(), &r); err != nil {
 				r.Error, r.Refused = probeErrorText(err), errors.Is(err, syscall.ECONNREFUSED)
 			}
@@ -71,6 +77,12 @@ func readNetwork(ctx context.Context, s *localNode) (applyFunc, error) {
 		if m.Name == s.state.Node || m.State == cluster.StateJoining {
 			continue
 		}
+		wg.Go(func() {
+			state := netpath.Probe(ctx, m.APIAddr())
+			mu.Lock()
+			paths[m.Name] = state
+			mu.Unlock()
+		})
 		probe(m, m.Ports.API, serviceAPI, func(ctx context.Context, addr string, r *Probe) error { return probeClock(ctx, dial, addr, r) })
 		probe(m, m.Ports.EtcdPeer, serviceEtcd, handshake)
 		if m.Role == cluster.RoleData && s.state.Role == cluster.RoleData {
@@ -79,8 +91,35 @@ func readNetwork(ctx context.Context, s *localNode) (applyFunc, error) {
 			probe(m, m.Ports.Postgres, servicePostgres, connect)
 		}
 	}
+	dropping := watchDrops(ctx, s)
 	wg.Wait()
-	return func(f *Facts) { f.Reached = out }, nil
+	return func(f *Facts) { f.Reached, f.Paths, f.Dropping = out, paths, dropping }, nil
+}
+
+// serviceOfCounter has the firewall's counters of the ports that only members use.
+var serviceOfCounter = map[string]string{"drop_etcdpeer": serviceEtcd, "drop_patroni": servicePatroni, "drop_postgres": servicePostgres}
+
+// watchDrops returns the services for which pgha's firewall is dropping packets. The check "firewall" reports an unreadable table.
+func watchDrops(ctx context.Context, s *localNode) (services []string) {
+	table, err := firewall.New(s.log)
+	if err != nil {
+		return nil
+	}
+	before, _ := table.Counters(ctx)
+	var total uint64
+	for counter := range serviceOfCounter {
+		total += before[counter].Packets
+	}
+	if total == 0 || !poll.Sleep(ctx, dropWindow) {
+		return nil
+	}
+	after, _ := table.Counters(ctx)
+	for counter, service := range serviceOfCounter {
+		if after[counter].Packets > before[counter].Packets {
+			services = append(services, service)
+		}
+	}
+	return services
 }
 
 // probeErrorText omits the operation and address, which the finding already names.

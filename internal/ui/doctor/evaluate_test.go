@@ -151,7 +151,7 @@ func TestPrint(t *testing.T) {
 	var b strings.Builder
 	Print(&b, Evaluate(o), false)
 	const want = `CRITICAL: w is unreachable: its host or network is down [members]
-     While a node is down, the cluster may not survive another failure.
+     While a node is down or cut off, the cluster may not survive another failure.
   -> start the host w
 CRITICAL: n1 and n2: the disk of PostgreSQL, pgha, logs (/var/lib/pgha) has 1.0 GB left of 100.0 GB [disk-space]
      PostgreSQL stops when its disk is full, and etcd does too.

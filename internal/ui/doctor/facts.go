@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/netpath"
 	"pgha/internal/model/cluster"
 	"pgha/systemd"
 )
@@ -64,6 +65,11 @@ type Facts struct {
 	Trusted  []api.CAReport    `json:"trusted"` // the signing CA comes first
 
 	TemporaryDirs []string `json:"temporary_dirs,omitempty"` // data on Azure's temporary disk
+
+	// Paths has the state of the path to each other member's API.
+	Paths map[string]netpath.State `json:"paths,omitempty"`
+	// Dropping lists the services for which pgha's firewall dropped packets during the probes. It admits every member's address.
+	Dropping []string `json:"dropping,omitempty"`
 }
 
 // Settings describes how far a data node has applied the cluster's settings.
