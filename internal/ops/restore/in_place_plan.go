@@ -1,0 +1,129 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/ops/restore/check"
+)
+
+func (m *Manager) planInPlace(ctx context.Context, n *node.Node, req api.RestoreRequest) (api.Plan, error) {
+	o, err := m.runPreflight(ctx, n, req)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	last, _ := check.Last(ctx, n) // only for the time estimate
+	p := o.describe(last, m.now())
+	if lostWrites := m.describeLostWrites(ctx, n, o); lostWrites != "" {
+		p.Steps[0] += " " + lostWrites
+	}
+	p.Steps = append(p.Steps, m.inPlaceLosses(ctx, o)...)
+	if unknown := m.unknownPointWarning(ctx, n, o); unknown != "" {
+		p.Warning = unknown + ". Also, " + p.Warning
+	}
+	return p, nil
+}
+
+func backupsEnabled(n *node.Node) bool {
+	b := n.World().Backups
+	return b != nil && b.On
+}
+
+// unknownPointWarning returns a warning for a restore point that pgha did not create, if its absence would be detected only
+// during the outage. Otherwise it returns "".
+func (m *Manager) unknownPointWarning(ctx context.Context, n *node.Node, o preflight) string {
+	if o.step != stepBegin || o.copiesFirst() || o.to.point == "" || !m.pointTime(ctx, o.to.point).IsZero() {
+		return ""
+	}
+	names := "none"
+	if points, _, err := readPoints(ctx, n); err == nil && len(points) > 0 {
+		names = ""
+		for _, p := range points[max(0, len(points)-maxListedPoints):] {
+			names = strings.TrimPrefix(fmt.Sprintf("%s, %q", names, p.Name), ", ")
+		}
+	}
+	return fmt.Sprintf("there is no record of a restore point %q (most recent: %s). "+
+		"A missing point is detected only during the outage: check with --beside first", o.to.point, names)
+}
+
+// describe returns the operator's plan, with its effects and costs.
+func (p preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
+	switch p.step {
+	case stepDone:
+		return api.Plan{Title: "The last restore is already undone"}
+	case stepAbort:
+		plan := api.Plan{Title: "Cancel " + p.Current.String(),
+			Steps: []string{"PostgreSQL restarts with its data unchanged. Nothing is lost."}}
+		if p.nodeRemoved && !p.status().Serves {
+			plan.Steps[0] = fmt.Sprintf("PostgreSQL restarts with the data that it had when it stopped. "+
+				"Commits made on %s in the seconds after that are lost.", p.Current.Node)
+		}
+		return plan
+	case stepResume:
+		op := *p.Current
+		if !p.undo { // the target may change once the data is overwritten
+			op.To = p.to.String()
+		}
+		return api.Plan{Title: fmt.Sprintf("Resume %s, started at %s", op, formatTime(op.Since)),
+			Steps: []string{"It continues with the step in which it stopped."}}
+	}
+	op := p.next
+	plan := api.Plan{Title: "Restore the whole cluster to " + op.To}
+	var lost string
+	switch {
+	case op.Undo:
+		plan.Title = "Return the whole cluster to its state before " + p.lastApplied().String()
+		lost = fmt.Sprintf("Every commit since %s is discarded.", formatTime(p.lastApplied().Stopped))
+	case op.Rescue != nil:
+		lost = p.describeRescue()
+	case !p.to.at.IsZero():
+		lost = fmt.Sprintf("Every commit after %s is discarded: the last %s.", op.To, api.Age(now.Sub(p.to.at)))
+	case p.to.point != "", p.to.position.isSet():
+		lost = fmt.Sprintf("Every commit after %s is discarded.", op.To)
+	default:
+		lost = "No commit to a logged table is lost: the database is rebuilt from its backup."
+	}
+	duration := "as long as PostgreSQL takes to stop and to start"
+	if !op.Undo || op.FromRepo {
+		duration = fmt.Sprintf("until %s is copied and the WAL since %s is replayed; pgha backup check --now measures that time",
+			formatBytes(p.nodeResult.Size), formatTime(p.nodeResult.BackupEnd))
+		if last != nil && last.Duration > 0 && last.Size > 0 {
+			duration = fmt.Sprintf("about %s, based on the last restore check",
+				time.Duration(float64(last.Duration)*max(1, float64(p.nodeResult.Size)/float64(last.Size))).Round(time.Second))
+		}
+	}
+	kept := fmt.Sprintf("The current data is kept on %s, and pgha restore undo goes back to it.", op.Node)
+	switch {
+	case op.WasEmpty:
+		kept = fmt.Sprintf("The data directory of %s is empty, so there is no data to keep.", op.Node)
+	case op.Discard:
+		kept = fmt.Sprintf("The current data is NOT kept: it is overwritten on %s. Once that has begun, "+
+			"only data in the backup repository can be recovered.", op.Node)
+	}
+	plan.Steps = []string{
+		lost,
+		"Downtime for reads and writes: " + duration + ".",
+		kept,
+		"The replicas follow, and a full backup is taken.",
+	}
+	if p.copiesFirst() {
+		during := "Writes made during the copy are discarded too."
+		if op.Target == (Target{}) {
+			during = "Writes made during the copy are kept."
+		}
+		plan.Steps[1] = fmt.Sprintf("The cluster keeps serving during the copy (%s). %s Then clients are disconnected while PostgreSQL restarts.",
+			duration, during)
+	}
+	if !p.backupsOn {
+		plan.Steps[3] = "The replicas follow. Backups are off, so no backup is taken."
+	}
+	plan.Warning = joinWarnings(p.nodeResult.Warning, "this affects all clients and all databases. To recover single tables, use --beside")
+	if p.leader == "" {
+		plan.Warning += ". There is no primary now: the last commits may not be archived"
+	}
+	return plan
+}
