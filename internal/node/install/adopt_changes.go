@@ -163,3 +163,47 @@ func (a *Adoption) addDefaultNotes(current [][]string) {
 		a.notes = append(a.notes, "archive_command is kept, and must work on each data node, in pgha's sandbox (pgha help sandbox)")
 	}
 }
+
+func (a *Adoption) addNotes(slots, md5, reserved, tablespaces [][]string) {
+	add := func(format string, args ...any) { a.notes = append(a.notes, fmt.Sprintf(format, args...)) }
+	a.notes = append(a.notes, a.settings.notes()...)
+	if len(md5) > 0 {
+		a.md5 = true
+		add("these roles have a password stored as MD5, which is still accepted: %s; reset each password (pgha user passwd NAME), "+
+			"and then pgha config set md5=off", joinFirstColumn(md5))
+	}
+	if len(reserved) > 0 {
+		add("these roles are reserved for pgha; their passwords are removed: %s", joinFirstColumn(reserved))
+	}
+	if physical := slices.DeleteFunc(slots, func(s []string) bool { return s[1] == "logical" }); len(physical) > 0 {
+		add("these physical replication slots stay on this server and retain WAL: %s; "+
+			"let a backup tool's slot follow the primary (pgha config set slots+=NAME), "+
+			"and drop the slots of old standbys (SELECT pg_drop_replication_slot('NAME'))", joinFirstColumn(physical))
+	}
+	if len(tablespaces) > 0 {
+		add("before pgha join, create the tablespace directories on the second host, empty and owned by %s: %s", patroni.OSUser, joinFirstColumn(tablespaces))
+	}
+}
+
+// addLoginNotes lists the authentication methods that stop working and the roles without a password. Peer authentication alone is
+// not reported, because it is Debian's default.
+func (a *Adoption) addLoginNotes(methods, passwordless [][]string) {
+	dropped := joinFirstColumn(methods)
+	if dropped == "" || dropped == "peer" && len(passwordless) == 0 {
+		return
+	}
+	text := "logins by " + dropped + " and over the socket in /var/run/postgresql stop working: clients need a password"
+	if len(passwordless) > 0 {
+		text += "; these roles have none, and are locked out until you give them one (pgha user passwd NAME): " + joinFirstColumn(passwordless)
+	}
+	a.notes = append(a.notes, text)
+}
+
+// joinFirstColumn returns the first value of each row, shell-quoted and comma-separated.
+func joinFirstColumn(rows [][]string) string {
+	var out []string
+	for _, r := range rows {
+		out = append(out, shellQuote(r[0]))
+	}
+	return strings.Join(out, ", ")
+}

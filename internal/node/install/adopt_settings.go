@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -134,4 +135,15 @@ func (s adoptedSettings) notes() []string {
 		out = append(out, fmt.Sprintf("not taken over: %s (%s)", strings.Join(byReason[reason], ", "), reason))
 	}
 	return out
+}
+
+// spareSlots is the headroom above an adopted server's replication slots: each member needs a slot.
+const spareSlots = 10
+
+// reserveSlots raises max_replication_slots to fit both the existing slots and the members' slots.
+func (s adoptedSettings) reserveSlots(slots [][]string) {
+	limit, _ := strconv.Atoi(s.ClusterWide["max_replication_slots"]) // 0 means pgha's default
+	if need := len(slots) + spareSlots; len(slots) > 0 && limit < need {
+		s.ClusterWide["max_replication_slots"] = strconv.Itoa(need)
+	}
 }
