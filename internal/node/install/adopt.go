@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -40,27 +39,7 @@ type Adoption struct {
 	md5      bool           // there are roles whose password is stored as MD5
 	logins   []login
 
-	restoreRoles [][]string // the rows of restoreRolesQuery
-}
-
-// parseHBANetworks parses address and mask pairs from pg_hba.conf, skipping loopback addresses.
-func parseHBANetworks(rows [][]string) []netip.Prefix {
-	var out []netip.Prefix
-	for _, r := range rows {
-		addr, err := netip.ParseAddr(r[0])
-		if err != nil || addr.IsLoopback() {
-			continue
-		}
-		mask := net.IPMask(net.ParseIP(r[1]).To4())
-		if addr.Is6() {
-			mask = net.IPMask(net.ParseIP(r[1]).To16())
-		}
-		if ones, bits := mask.Size(); bits > 0 {
-			out = append(out, netip.PrefixFrom(addr, ones).Masked())
-		}
-	}
-	slices.SortFunc(out, netip.Prefix.Compare)
-	return slices.Compact(out)
+	restoreRoles []string // statements that undo the changes to the reserved roles
 }
 
 // PlanAdoption inspects an existing PostgreSQL, without changing it, using the binaries that will run it. It returns PostgreSQL's
@@ -81,8 +60,8 @@ func PlanAdoption(ctx context.Context, binDir, dir string) (*Adoption, error) {
 	if hba, err := a.server.showParameter(ctx, "hba_file"); err == nil && !isFile(hba) {
 		a.server.extraOptions = []string{"hba_file=" + os.DevNull}
 	}
-	found, err := readCatalog(func(queries ...string) ([][][]string, error) { return a.server.run(ctx, nil, queries...) })
-	if err != nil {
+	var found catalog
+	if err := a.server.run(ctx, nil, found.queries()...); err != nil {
 		return nil, a.startupError(err)
 	}
 	if err := a.evaluate(ctx, found); err != nil {
@@ -103,25 +82,23 @@ func newAdoption(binDir, dir string, info patroni.DataDirInfo) (*Adoption, error
 
 // evaluate completes the plan from the old server's catalog, or refuses the adoption.
 func (a *Adoption) evaluate(ctx context.Context, found catalog) error {
-	if len(found[superuserQuery]) == 0 {
+	if !found.hasSuperuser {
 		return fmt.Errorf("pgha needs the superuser %[1]s, which is missing or cannot log in: start the old server, "+
 			"run CREATE ROLE %[1]s SUPERUSER LOGIN (or ALTER ROLE), stop it, and try again", patroni.Superuser)
 	}
-	if err := a.checkLocales(ctx, found[localesQuery]); err != nil {
+	if err := a.checkLocales(ctx, found.locales); err != nil {
 		return err
 	}
-	var list []fileSetting
-	for _, r := range found[settingsQuery] {
-		list = append(list, fileSetting{r[0], r[1], r[2], r[3]})
-	}
-	a.settings = classifySettings(list)
-	a.settings.reserveSlots(found[slotsQuery])
-	a.networks = parseHBANetworks(found[networksQuery])
-	a.logins = parseLogins(found[loginsQuery])
-	a.restoreRoles = found[restoreRolesQuery]
-	a.addDefaultNotes(found[valuesQuery])
-	a.addNotes(found[slotsQuery], found[md5RolesQuery], found[reservedRolesQuery], found[tablespacesQuery])
-	a.addLoginNotes(found[authMethodsQuery], found[passwordlessRolesQuery])
+	a.settings = classifySettings(found.settings)
+	a.settings.reserveSlots(len(found.physicalSlots) + len(found.logicalSlots))
+	a.networks = slices.Compact(slices.SortedFunc(slices.Values(found.networks), netip.Prefix.Compare))
+	a.md5 = len(found.md5Roles) > 0
+	a.logins = found.logins
+	a.restoreRoles = found.restoreRoles
+	a.addDefaultNotes(found.values)
+	a.notes = append(a.notes, a.settings.notes()...)
+	a.addObjectNotes(found)
+	a.addLoginNotes(found)
 	a.addRuleNotes(found)
 	if env := Environment(a.Dir); len(env) > 0 {
 		a.notes = append(a.notes, fmt.Sprintf("the server's environment is kept (%s): set it on the second data node too, "+
@@ -140,12 +117,13 @@ func (a *Adoption) apply(ctx context.Context) error {
 		return err
 	}
 	changes := append(patroni.RoleSQL(), patroni.MarkGrantsCheckedSQL) // the existing grants are not pgha's
-	results, err := a.server.run(ctx, changes, "SELECT ARRAY[d] FROM ("+patroni.RoleDriftSQL()+") AS q (d)")
+	var drift []string
+	err := a.server.run(ctx, changes, listQuery("SELECT ARRAY[d] FROM ("+patroni.RoleDriftSQL()+") AS q (d)", &drift))
 	if err != nil {
 		return fmt.Errorf("create database roles: %w", err)
 	}
-	if len(results[0]) > 0 {
-		return fmt.Errorf("create database roles: %s", joinFirstColumn(results[0]))
+	if len(drift) > 0 {
+		return fmt.Errorf("create database roles: %s", quoteList(drift))
 	}
 	// This order preserves all settings after an interruption: the new postgresql.conf includes the values from postgresql.auto.conf.
 	for _, f := range []struct {

@@ -78,16 +78,6 @@ type login struct {
 	tls, hasPassword  bool
 }
 
-// parseLogins reads the rows of loginsQuery.
-func parseLogins(rows [][]string) (logins []login) {
-	for _, r := range rows {
-		from, _ := netip.ParseAddr(r[3]) // a socket has no address
-		logins = append(logins,
-			login{role: r[0], database: r[1], application: r[2], from: from.Unmap(), tls: r[4] == "true", hasPassword: r[5] == "true"})
-	}
-	return logins
-}
-
 func (l login) String() string {
 	text := fmt.Sprintf("user %q", l.role)
 	if l.database != "" {
@@ -124,21 +114,15 @@ func (l login) obstacles(to Destination) (reasons []string) {
 
 // addRuleNotes reports what the old pg_hba.conf expressed besides networks and methods.
 func (a *Adoption) addRuleNotes(found catalog) {
-	for _, note := range []struct{ query, text string }{
-		{namedHostsQuery, "the old pg_hba.conf also allowed these hosts, which now need an address in --clients: "},
-		{narrowRulesQuery, "every role with a password may log in to every database that grants it CONNECT; " +
-			"to keep the restrictions of these old rules, see pgha help rules-of-pg_hbaconf: "},
-		{replicationRolesQuery, "for physical replication and pg_basebackup, these roles need a rule " +
-			"(pgha config set 'hba+=hostssl replication NAME all scram-sha-256'): "},
-	} {
-		if rows := found[note.query]; len(rows) > 0 {
-			a.notes = append(a.notes, note.text+joinFirstColumn(rows))
-		}
-	}
+	a.addListNote(found.namedHosts, "the old pg_hba.conf also allowed these hosts, which now need an address in --clients: %s")
+	a.addListNote(found.narrowRules, "every role with a password may log in to every database that grants it CONNECT; "+
+		"to keep the restrictions of these old rules, see pgha help rules-of-pg_hbaconf: %s")
+	a.addListNote(found.replicationRoles, "for physical replication and pg_basebackup, these roles need a rule "+
+		"(pgha config set 'hba+=hostssl replication NAME all scram-sha-256'): %s")
 }
 
-// addDefaultNotes reports the parameters that pgha chooses because the operator has not. current has the rows of valuesQuery.
-func (a *Adoption) addDefaultNotes(current [][]string) {
+// addDefaultNotes reports the parameters that pgha chooses because the operator has not.
+func (a *Adoption) addDefaultNotes(current []parameterValue) {
 	var changed, sized []string
 	for _, p := range (patroni.Config{}).Parameters() {
 		_, retained := a.settings.Retained[p.Name]
@@ -146,7 +130,7 @@ func (a *Adoption) addDefaultNotes(current [][]string) {
 		case p.Owned || retained:
 		case p.Origin == patroni.OriginSized:
 			sized = append(sized, p.Name)
-		case !slices.ContainsFunc(current, func(r []string) bool { return r[0] == p.Name && r[1] == p.Value }):
+		case !slices.Contains(current, parameterValue{p.Name, p.Value}):
 			changed = append(changed, p.Name+"="+shellQuote(p.Value))
 		}
 	}
@@ -164,46 +148,44 @@ func (a *Adoption) addDefaultNotes(current [][]string) {
 	}
 }
 
-func (a *Adoption) addNotes(slots, md5, reserved, tablespaces [][]string) {
-	add := func(format string, args ...any) { a.notes = append(a.notes, fmt.Sprintf(format, args...)) }
-	a.notes = append(a.notes, a.settings.notes()...)
-	if len(md5) > 0 {
-		a.md5 = true
-		add("these roles have a password stored as MD5, which is still accepted: %s; reset each password (pgha user passwd NAME), "+
-			"and then pgha config set md5=off", joinFirstColumn(md5))
-	}
-	if len(reserved) > 0 {
-		add("these roles are reserved for pgha; their passwords are removed: %s", joinFirstColumn(reserved))
-	}
-	if physical := slices.DeleteFunc(slots, func(s []string) bool { return s[1] == "logical" }); len(physical) > 0 {
-		add("these physical replication slots stay on this server and retain WAL: %s; "+
-			"let a backup tool's slot follow the primary (pgha config set slots+=NAME), "+
-			"and drop the slots of old standbys (SELECT pg_drop_replication_slot('NAME'))", joinFirstColumn(physical))
-	}
-	if len(tablespaces) > 0 {
-		add("before pgha join, create the tablespace directories on the second host, empty and owned by %s: %s", patroni.OSUser, joinFirstColumn(tablespaces))
-	}
+// addObjectNotes reports the roles, slots and tablespaces that need the operator's attention.
+func (a *Adoption) addObjectNotes(found catalog) {
+	a.addListNote(found.md5Roles, "these roles have a password stored as MD5, which is still accepted: %s; "+
+		"reset each password (pgha user passwd NAME), and then pgha config set md5=off")
+	a.addListNote(found.reservedRoles, "these roles are reserved for pgha; their passwords are removed: %s")
+	a.addListNote(found.physicalSlots, "these physical replication slots stay on this server and retain WAL: %s; "+
+		"let a backup tool's slot follow the primary (pgha config set slots+=NAME), "+
+		"and drop the slots of old standbys (SELECT pg_drop_replication_slot('NAME'))")
+	a.addListNote(found.tablespaces,
+		"before pgha join, create the tablespace directories on the second host, empty and owned by "+patroni.OSUser+": %s")
 }
 
 // addLoginNotes lists the authentication methods that stop working and the roles without a password. Peer authentication alone is
 // not reported, because it is Debian's default.
-func (a *Adoption) addLoginNotes(methods, passwordless [][]string) {
-	dropped := joinFirstColumn(methods)
+func (a *Adoption) addLoginNotes(found catalog) {
+	dropped, passwordless := quoteList(found.authMethods), found.passwordlessRoles
 	if dropped == "" || dropped == "peer" && len(passwordless) == 0 {
 		return
 	}
 	text := "logins by " + dropped + " and over the socket in /var/run/postgresql stop working: clients need a password"
 	if len(passwordless) > 0 {
-		text += "; these roles have none, and are locked out until you give them one (pgha user passwd NAME): " + joinFirstColumn(passwordless)
+		text += "; these roles have none, and are locked out until you give them one (pgha user passwd NAME): " + quoteList(passwordless)
 	}
 	a.notes = append(a.notes, text)
 }
 
-// joinFirstColumn returns the first value of each row, shell-quoted and comma-separated.
-func joinFirstColumn(rows [][]string) string {
-	var out []string
-	for _, r := range rows {
-		out = append(out, shellQuote(r[0]))
+// addListNote adds a note that names the items, unless there are none.
+func (a *Adoption) addListNote(items []string, format string) {
+	if len(items) > 0 {
+		a.notes = append(a.notes, fmt.Sprintf(format, quoteList(items)))
 	}
-	return strings.Join(out, ", ")
+}
+
+// quoteList returns the items shell-quoted and comma-separated.
+func quoteList(items []string) string {
+	var quoted []string
+	for _, item := range items {
+		quoted = append(quoted, shellQuote(item))
+	}
+	return strings.Join(quoted, ", ")
 }

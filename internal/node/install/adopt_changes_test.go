@@ -28,7 +28,9 @@ func TestLoginNotes(t *testing.T) {
 		"postgres,shop,,10.1.1.1,true,true":   "reserves this role",
 		"replicator,shop,,10.1.1.1,true,true": "reserves this role",
 	} {
-		a := Adoption{Dir: t.TempDir(), logins: parseLogins([][]string{strings.Split(row, ",")})}
+		var found catalog
+		found.scanLogin(strings.Split(row, ","))
+		a := Adoption{Dir: t.TempDir(), logins: found.logins}
 		_, got, _ := strings.Cut(strings.Join(a.Notes(testDestination()), "\n"), "this login")
 		if (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", row, got, want)

@@ -123,20 +123,20 @@ func findFileWithBOM(message string) string {
 }
 
 // checkLocales checks that this host has the locale of every database.
-func (a *Adoption) checkLocales(ctx context.Context, rows [][]string) error {
+func (a *Adoption) checkLocales(ctx context.Context, locales []databaseLocale) error {
 	known := map[string]bool{}
-	for _, r := range rows {
-		if known[r[0]] {
+	for _, l := range locales {
+		if known[l.locale] {
 			continue
 		}
-		known[r[0]] = true
-		_, err := a.server.showParameter(ctx, "lc_monetary", "lc_monetary="+r[0])
+		known[l.locale] = true
+		_, err := a.server.showParameter(ctx, "lc_monetary", "lc_monetary="+l.locale)
 		if ctx.Err() != nil {
-			return fmt.Errorf("check the locale %q: %w", r[0], context.Cause(ctx))
+			return fmt.Errorf("check the locale %q: %w", l.locale, context.Cause(ctx))
 		}
 		if err != nil {
 			return fmt.Errorf("the database %q needs the locale %q, which this host lacks: generate it (dpkg-reconfigure locales), "+
-				"and try again", r[1], r[0])
+				"and try again", l.database, l.locale)
 		}
 	}
 	return nil

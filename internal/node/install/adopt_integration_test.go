@@ -63,7 +63,7 @@ func (s oldServer) runTool(t *testing.T, name string, args ...string) {
 
 func (s oldServer) execSQL(t *testing.T, statements ...string) {
 	t.Helper()
-	if _, err := s.run(t.Context(), statements); err != nil {
+	if err := s.run(t.Context(), statements); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -191,7 +191,7 @@ func testAdoptionRefusals(t *testing.T, s oldServer) {
 
 // The suggested command makes a crashed server adoptable.
 func testAdoptAfterCrash(t *testing.T, s oldServer) {
-	if _, err := s.run(t.Context(), []string{"COPY (SELECT 1) TO PROGRAM 'kill -9 $PPID'"}); err == nil {
+	if err := s.run(t.Context(), []string{"COPY (SELECT 1) TO PROGRAM 'kill -9 $PPID'"}); err == nil {
 		t.Fatal("PostgreSQL has survived")
 	}
 	_, err := PlanAdoption(t.Context(), s.binDir, s.dir)
@@ -351,11 +351,12 @@ include '`+more+`'
 
 func (s oldServer) describeRole(t *testing.T, name string) string {
 	t.Helper()
-	rows, err := s.run(t.Context(), nil, "SELECT ARRAY[r::text] FROM pg_authid r WHERE rolname = '"+name+"'")
+	var roles []string
+	err := s.run(t.Context(), nil, listQuery("SELECT ARRAY[r::text] FROM pg_authid r WHERE rolname = '"+name+"'", &roles))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return joinFirstColumn(rows[0])
+	return quoteList(roles)
 }
 
 // PostgreSQL reads any value back unchanged from the generated file.
@@ -373,13 +374,11 @@ func testConfValuesRoundTrip(t *testing.T, s oldServer) {
 		want[fmt.Sprintf("x.p%03d", i)] = string(value)
 	}
 	defer s.appendFile(t, "postgresql.conf", string(adoptedSettings{Retained: want}.renderConf("a\nfile")))()
-	rows, err := s.run(t.Context(), nil, "SELECT ARRAY[name, setting] FROM pg_file_settings WHERE name LIKE 'x.%' ORDER BY seqno")
+	got := map[string]string{}
+	err := s.run(t.Context(), nil, query{"SELECT ARRAY[name, setting] FROM pg_file_settings WHERE name LIKE 'x.%' ORDER BY seqno",
+		func(row []string) { got[row[0]] = row[1] }})
 	if err != nil {
 		t.Fatal(err)
-	}
-	got := map[string]string{}
-	for _, row := range rows[0] {
-		got[row[0]] = row[1]
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("seed %d (-want +got):\n%s", seed, diff)

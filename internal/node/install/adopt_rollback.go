@@ -34,9 +34,7 @@ func (a *Adoption) keepOriginals() error {
 	}
 	// Single-user mode reads one statement from each line, and has no standby that could confirm a commit.
 	lines := []string{"SET default_transaction_read_only = off;", "SET synchronous_commit = local;"}
-	for _, row := range a.restoreRoles {
-		lines = append(lines, row[0])
-	}
+	lines = append(lines, a.restoreRoles...)
 	return a.writeOnce(rolesScript, []byte(strings.Join(lines, "\n")+"\n"))
 }
 

@@ -32,9 +32,8 @@ func PreviewAdoption(ctx context.Context, binDir, dir string, to Destination) ([
 	if err != nil {
 		return nil, err
 	}
-	found, err := readCatalog(func(queries ...string) ([][][]string, error) {
-		return a.queryRunning(ctx, info.Major, to.Node.Address, queries)
-	})
+	var found catalog
+	err = a.queryRunning(ctx, info.Major, to.Node.Address, found.queries())
 	if ctx.Err() != nil { // a password would not help
 		return nil, fmt.Errorf("read the running server's catalogs: %w", context.Cause(ctx))
 	}
@@ -50,10 +49,10 @@ func PreviewAdoption(ctx context.Context, binDir, dir string, to Destination) ([
 
 // queryRunning runs queries through the first of the server's addresses that admits the superuser. It uses psql, because peer
 // authentication needs a process of the server's own user.
-func (a *Adoption) queryRunning(ctx context.Context, major int, node netip.Addr, queries []string) ([][][]string, error) {
+func (a *Adoption) queryRunning(ctx context.Context, major int, node netip.Addr, queries []query) error {
 	pidFile, err := postgres.ReadDataFile(a.Dir, "postmaster.pid")
 	if err != nil {
-		return nil, err
+		return err
 	}
 	hosts, port := listenAddresses(a.Dir, string(pidFile), node)
 	env := append([]string{"PGAPPNAME=pgha", "PGCONNECT_TIMEOUT=30", "PGCLIENTENCODING=SQL_ASCII",
@@ -68,11 +67,11 @@ func (a *Adoption) queryRunning(ctx context.Context, major int, node netip.Addr,
 		cmd.Stdin, cmd.Stderr = strings.NewReader(script), &stderr
 		out, err := cmd.Output()
 		if err == nil {
-			return parseResults(string(out), len(queries))
+			return scanResults(string(out), queries)
 		}
 		failure = fmt.Errorf("%w: %s", err, strings.Join(strings.Fields(stderr.String()), " "))
 	}
-	return nil, failure
+	return failure
 }
 
 // listenAddresses returns the socket directory and the addresses that a postmaster.pid names. pg_hba.conf may admit only one of them.

@@ -141,9 +141,9 @@ func (s adoptedSettings) notes() []string {
 const spareSlots = 10
 
 // reserveSlots raises max_replication_slots to fit both the existing slots and the members' slots.
-func (s adoptedSettings) reserveSlots(slots [][]string) {
+func (s adoptedSettings) reserveSlots(existing int) {
 	limit, _ := strconv.Atoi(s.ClusterWide["max_replication_slots"]) // 0 means pgha's default
-	if need := len(slots) + spareSlots; len(slots) > 0 && limit < need {
+	if need := existing + spareSlots; existing > 0 && limit < need {
 		s.ClusterWide["max_replication_slots"] = strconv.Itoa(need)
 	}
 }

@@ -70,8 +70,19 @@ func shellQuote(s string) string {
 
 var resultRowRE = regexp.MustCompile(`pgha:(\d+):([0-9a-f,]*)$`)
 
-// run executes statements, then returns the rows of each query. A query must yield one text array per row. Any SQL error fails the call.
-func (s singleUser) run(ctx context.Context, statements []string, queries ...string) ([][][]string, error) {
+// query is a SELECT that yields one text array per row, and the function that receives each row.
+type query struct {
+	sql  string
+	scan func(row []string)
+}
+
+// listQuery appends the only value of each row to list.
+func listQuery(sql string, list *[]string) query {
+	return query{sql, func(row []string) { *list = append(*list, row[0]) }}
+}
+
+// run executes statements, and then queries. Any SQL error fails the call.
+func (s singleUser) run(ctx context.Context, statements []string, queries ...query) error {
 	all := slices.Concat(singleUserPreamble, statements, copyStatements(queries))
 	// With -j a statement ends at a semicolon and an empty line.
 	args := s.args("--single", "-j")
@@ -85,46 +96,45 @@ func (s singleUser) run(ctx context.Context, statements []string, queries ...str
 	err := pace.RunCommand(ctx, cmd) // it may begin with crash recovery
 	// postgres exits with status 0 even if statements fail.
 	if text := postgres.ParseSingleUserError(stderr.String()); text != "" {
-		return nil, fmt.Errorf("PostgreSQL reports: %s", text)
+		return fmt.Errorf("PostgreSQL reports: %s", text)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("run PostgreSQL in single-user mode: %w", stall.Explain(ctx, err))
+		return fmt.Errorf("run PostgreSQL in single-user mode: %w", stall.Explain(ctx, err))
 	}
-	return parseResults(out.String(), len(queries))
+	return scanResults(out.String(), queries)
 }
 
-// copyStatements wraps queries so that parseResults can read their output.
-func copyStatements(queries []string) (all []string) {
+// copyStatements wraps queries so that scanResults can read their output.
+func copyStatements(queries []query) (all []string) {
 	for i, q := range queries {
 		// Hex encoding allows any characters in any encoding.
 		all = append(all, fmt.Sprintf(`COPY (SELECT 'pgha:%d:' || (SELECT string_agg(encode(textsend(coalesce(v, '')), 'hex'), ',' ORDER BY n)
-FROM unnest(f) WITH ORDINALITY AS u (v, n)) FROM (%s) AS q (f)) TO STDOUT`, i, q))
+FROM unnest(f) WITH ORDINALITY AS u (v, n)) FROM (%s) AS q (f)) TO STDOUT`, i, q.sql))
 	}
 	return all
 }
 
-func parseResults(out string, queries int) ([][][]string, error) {
-	results := make([][][]string, queries)
+func scanResults(out string, queries []query) error {
 	for line := range strings.Lines(out) {
 		m := resultRowRE.FindStringSubmatch(strings.TrimRight(line, "\n"))
 		if m == nil {
 			continue // a prompt
 		}
 		i, err := strconv.Atoi(m[1])
-		if err != nil || i >= queries {
-			return nil, fmt.Errorf("read PostgreSQL's answer: %q", line)
+		if err != nil || i >= len(queries) {
+			return fmt.Errorf("read PostgreSQL's answer: %q", line)
 		}
 		var row []string
 		for field := range strings.SplitSeq(m[2], ",") {
 			text, err := hex.DecodeString(field)
 			if err != nil {
-				return nil, fmt.Errorf("read PostgreSQL's answer: %w", err)
+				return fmt.Errorf("read PostgreSQL's answer: %w", err)
 			}
 			row = append(row, string(text))
 		}
-		results[i] = append(results[i], row)
+		queries[i].scan(row)
 	}
-	return results, nil
+	return nil
 }
 
 // showParameter returns a parameter's value from postgres -C, with additional options applied.
