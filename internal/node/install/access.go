@@ -51,42 +51,83 @@ const (
 	accessReplace // no repair is possible
 )
 
+// Permission bits.
+const (
+	groupBits  fs.FileMode = 0o070
+	groupWrite fs.FileMode = 0o020
+	otherBits  fs.FileMode = 0o007
+	otherRead  fs.FileMode = 0o004
+	otherWrite fs.FileMode = 0o002
+)
+
+const rootGID = 0
+
+// deviations are the ways in which a path's attributes differ from its rule. "Others" are users whom the rule does not give that access.
+type deviations struct {
+	wrongType      bool
+	wrongOwner     bool
+	modeTooWide    bool
+	openToOthers   bool // through the mode or through a wrong group
+	othersCanWrite bool
+	involvesGroup  bool // any group has access, even root's, or the group is not the rule's
+	tooStrict      bool // for a child process
+}
+
+func (r accessRule) compare(have fileAttrs) deviations {
+	perm := have.mode.Perm()
+	wrongGroup := have.gid != r.gid
+	granted := perm & otherBits
+	if have.gid != rootGID {
+		granted |= perm & groupBits
+	}
+	excess := granted &^ r.mode
+	exposed := excess
+	if wrongGroup {
+		exposed |= granted & groupBits
+	}
+	return deviations{
+		wrongType:      r.dir && !have.mode.IsDir() || !r.dir && !have.mode.IsRegular(),
+		wrongOwner:     have.uid != r.uid,
+		modeTooWide:    excess != 0,
+		openToOthers:   exposed != 0,
+		othersCanWrite: exposed&(groupWrite|otherWrite) != 0,
+		involvesGroup:  wrongGroup || perm&groupBits != 0,
+		tooStrict:      r.needs&^perm != 0 || wrongGroup && r.needs&groupBits != 0,
+	}
+}
+
+func (r accessRule) isPublic() bool { return r.mode&otherRead != 0 }
+
 // decideAccess compares a path's attributes with its rule. The text describes the violation, and continues the path.
 func decideAccess(want accessRule, have fileAttrs) (accessAction, string) {
-	if want.dir != have.mode.IsDir() || !want.dir && !have.mode.IsRegular() {
-		if want.alwaysRepair {
-			return accessOK, ""
-		}
-		return accessReplace, "is a " + fileKind(have.mode)
-	}
+	d := want.compare(have)
 	perm := have.mode.Perm()
-	excess := perm &^ want.mode & 0o077
-	wrongGroup := have.gid != want.gid && have.gid != 0 && perm&0o070 != 0
-	if have.gid == 0 {
-		excess &^= 0o070 // root's own group
-	}
-	tooStrict := want.needs&^perm != 0 || want.needs&0o070 != 0 && have.gid != want.gid
 	found := fmt.Sprintf("had mode %04o and belonged to %d:%d", perm, have.uid, have.gid)
-	switch lenient := want.dir || want.alwaysRepair; {
-	case lenient && (excess != 0 || have.uid != want.uid || tooStrict):
-		return accessRepair, found
-	case lenient:
+	wasReadable := fmt.Sprintf("could be read by others (mode %04o, group %d)", perm, have.gid)
+	neverRefused := want.dir || want.alwaysRepair
+	switch {
+	case d.wrongType && want.alwaysRepair:
 		return accessOK, ""
-	case have.uid != want.uid:
+	case d.wrongType:
+		return accessReplace, "is a " + fileKind(have.mode)
+	case neverRefused && (d.modeTooWide || d.wrongOwner || d.tooStrict):
+		return accessRepair, found
+	case neverRefused:
+		return accessOK, ""
+	case d.wrongOwner:
 		return accessRefuse, fmt.Sprintf("can be changed by the owner, user %d", have.uid)
-	case excess&0o022 != 0 || wrongGroup && perm&0o020 != 0:
+	case d.othersCanWrite:
 		return accessRefuse, fmt.Sprintf("can be changed by others (mode %04o)", perm)
-	case want.sensitivity == holdsKey && (excess != 0 || wrongGroup):
+	case d.openToOthers && want.sensitivity == holdsKey:
 		return accessRefuse, fmt.Sprintf("can be read by others (mode %04o)", perm)
-	case want.sensitivity == holdsPassword && (excess != 0 || wrongGroup):
-		return accessRepair, fmt.Sprintf("could be read by others (mode %04o, group %d), who may know the password in it: "+
-			"run pgha rotate passwords", perm, have.gid)
-	case tooStrict, want.sensitivity == holdsKey && (perm&0o070 != 0 || have.gid != want.gid): // package pki accepts no deviation
+	case d.openToOthers && want.sensitivity == holdsPassword:
+		return accessRepair, wasReadable + ", who may know the password in it: run pgha rotate passwords"
+	case d.tooStrict, d.involvesGroup && want.sensitivity == holdsKey: // package pki accepts no deviation
 		return accessRepair, found
-	case excess == 0 && !wrongGroup || want.mode&0o004 != 0: // world-readable by design
-		return accessOK, ""
+	case d.openToOthers && !want.isPublic():
+		return accessRepair, wasReadable
 	}
-	return accessRepair, fmt.Sprintf("could be read by others (mode %04o, group %d)", perm, have.gid)
+	return accessOK, ""
 }
 
 func fileKind(m fs.FileMode) string {
