@@ -6,7 +6,8 @@ import "time"
 type failpoint int
 
 const (
-	atDesired failpoint = iota
+	noFailpoint failpoint = iota // the fault is injected at its time
+	atDesired
 	atKernel
 	atApplied
 	atResponse
@@ -66,18 +67,30 @@ var faultNames = [numFaultKinds]string{"stop pgha", "kill pgha", "stop all proce
 	"kill the heart", "stop the heart", "the heart hears no orders",
 	"stop the process", "stall", "lose the answer"}
 
+// A fault can name its host by the role that it has at the injection.
+const (
+	theOwner = -1 - iota
+	anotherDataNode
+	hostAtFailpoint
+)
+
 // fault is a failure injected at a given time or at the nth hit of a failpoint.
 type fault struct {
 	kind     faultKind
-	host     int // -1 = the owner, -2 = another data node, -3 = the host that hit the failpoint
+	host     int // an index of world.hosts, or one of the roles above
 	at       time.Duration
-	point    failpoint // -1 = triggered by time
+	point    failpoint
 	nth      int
 	duration time.Duration
 	promise  time.Duration // of a planned restart; 0 = any
 	done     bool
 	followUp *fault // injected at the same time or shortly after
 }
+
+func (w *world) addFault(f fault) { w.faults = append(w.faults, &f) }
+
+// oneOf draws one of the choices.
+func oneOf[T any](w *world, choices ...T) T { return choices[w.rng.IntN(len(choices))] }
 
 // horizon is the latest start time of a fault.
 const horizon = 16 * time.Second
@@ -98,20 +111,20 @@ func (w *world) planFaults() {
 	}
 	var last *fault
 	for range n {
-		f := &fault{kind: faultKind(w.rng.IntN(int(numFaultKinds))), point: -1, duration: w.between(0, 3*time.Second)}
+		f := &fault{kind: faultKind(w.rng.IntN(int(numFaultKinds))), duration: w.between(0, 3*time.Second)}
 		if w.chance(400_000) {
 			f.duration = w.between(w.timers.Promise, w.timers.Promise+3*time.Second)
 		} else if w.chance(400_000) {
 			f.duration = w.between(2*time.Second, 12*time.Second)
 		}
 		if w.chance(250_000) { // the faults that matter most
-			f.kind = []faultKind{stopPgha, killPgha, stopAll, cutHost, cutEtcd, loseQuorum}[w.rng.IntN(6)]
+			f.kind = oneOf(w, stopPgha, killPgha, stopAll, cutHost, cutEtcd, loseQuorum)
 		}
 		switch w.rng.IntN(10) {
 		case 0, 1, 2, 3, 4:
-			f.host = -1
+			f.host = theOwner
 		case 5, 6, 7:
-			f.host = -2
+			f.host = anotherDataNode
 		default:
 			f.host = w.rng.IntN(len(w.hosts))
 		}
@@ -125,12 +138,12 @@ func (w *world) planFaults() {
 		}
 		f.at = w.between(500*time.Millisecond, horizon)
 		if w.chance(450_000) {
-			f.point, f.nth = failpoint(w.rng.IntN(int(numFailpoints))), 1+w.rng.IntN(3)
+			f.point, f.nth = atDesired+failpoint(w.rng.IntN(int(numFailpoints-atDesired))), 1+w.rng.IntN(3)
 			if f.point < atSendCreate && f.point != atAdmit && f.point != atPromote && f.point != atSync && f.point != atOaths {
 				f.nth = 1 + w.rng.IntN(150)
 			}
 			if w.chance(700_000) {
-				f.host = -3
+				f.host = hostAtFailpoint
 			}
 			if w.chance(300_000) {
 				f.kind = stopAtFailpoint
@@ -139,7 +152,7 @@ func (w *world) planFaults() {
 		w.faults, last = append(w.faults, f), f
 	}
 	for _, f := range w.faults {
-		if f.point < 0 {
+		if f.point == noFailpoint {
 			w.at(f.at, func() { w.inject(f, nil) })
 		}
 	}
@@ -151,7 +164,10 @@ func (w *world) hitFailpoint(h *host, p *proc, l failpoint) {
 		return
 	}
 	for _, f := range w.faults {
-		if f.point != l || f.done || w.failpointHits[l] < f.nth || (f.kind == stopAtFailpoint && f.host == -1 && w.pickHost(f, h) != h) {
+		if f.point != l || f.done || w.failpointHits[l] < f.nth {
+			continue
+		}
+		if f.kind == stopAtFailpoint && f.host == theOwner && w.pickHost(f, h) != h {
 			continue
 		}
 		if f.kind == stopAtFailpoint {
@@ -171,14 +187,14 @@ func (w *world) pickHost(f *fault, current *host) *host {
 		}
 	}
 	switch f.host {
-	case -3:
+	case hostAtFailpoint:
 		if current != nil {
 			return current
 		}
 		return owner
-	case -2:
+	case anotherDataNode:
 		return w.data[(owner.id+1+w.rng.IntN(len(w.data)-1))%len(w.data)]
-	case -1:
+	case theOwner:
 		return owner
 	}
 	return w.hosts[f.host]

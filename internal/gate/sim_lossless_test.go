@@ -27,13 +27,13 @@ func (w *world) planSecondLoss() {
 	w.etcd.synchronous = w.chance(300_000)
 	lostAfter := w.between(8*time.Second, 12*time.Second)
 	frozenFor := lostAfter + sessionTTL + w.between(-2*time.Second, 4*time.Second)
-	secondLoss := &fault{kind: killPatroni, host: -1, at: lostAfter, duration: 2 * sessionTTL}
+	secondLoss := &fault{kind: killPatroni, host: theOwner, at: lostAfter, duration: 2 * sessionTTL}
 	if w.chance(500_000) {
-		secondLoss.followUp = &fault{kind: killPostgres, host: -1}
+		secondLoss.followUp = &fault{kind: killPostgres, host: theOwner}
 	}
 	w.faults = append(w.faults,
-		&fault{kind: switchover, host: -2, point: -1, at: w.between(5*time.Second, 7*time.Second)},
-		&fault{kind: stopAll, host: -3, point: atPromote, nth: 1, duration: frozenFor, followUp: secondLoss})
+		&fault{kind: switchover, host: anotherDataNode, at: w.between(5*time.Second, 7*time.Second)},
+		&fault{kind: stopAll, host: hostAtFailpoint, point: atPromote, nth: 1, duration: frozenFor, followUp: secondLoss})
 }
 
 func (w *world) planLosslessScenario() {
@@ -41,23 +41,22 @@ func (w *world) planLosslessScenario() {
 		w.planSecondLoss()
 		return
 	}
-	add := func(f fault) { w.faults = append(w.faults, &f) }
 	begin, outage := w.between(6*time.Second, 10*time.Second), w.between(12*time.Second, 30*time.Second)
 	w.etcd.synchronous = true
 	if w.seed%3 == 0 { // the target of a switchover is lost during its promotion
-		add(fault{kind: switchover, host: -2, point: -1, at: begin})
-		point := []failpoint{atSendClaim, atAdmit, atPromote}[w.rng.IntN(3)]
-		kind := []faultKind{powerOff, cutHost, stopAll, stopPgha}[w.rng.IntN(4)]
-		add(fault{kind: kind, host: -3, point: point, nth: 1, duration: outage})
+		w.addFault(fault{kind: switchover, host: anotherDataNode, at: begin})
+		point := oneOf(w, atSendClaim, atAdmit, atPromote)
+		kind := oneOf(w, powerOff, cutHost, stopAll, stopPgha)
+		w.addFault(fault{kind: kind, host: hostAtFailpoint, point: point, nth: 1, duration: outage})
 		return
 	}
 	w.setStrict(true)
 	for range 1 + w.rng.IntN(4) {
-		add(fault{kind: cutDirect, host: -1, point: -1, at: begin + w.between(0, time.Second),
+		w.addFault(fault{kind: cutDirect, host: theOwner, at: begin + w.between(0, time.Second),
 			duration: w.between(time.Second, 8*time.Second)})
 	}
 	lostAt := begin + w.between(time.Second, 6*time.Second)
-	add(fault{kind: []faultKind{powerOff, cutHost, stopAll}[w.rng.IntN(3)], host: -1, point: -1, at: lostAt, duration: outage})
+	w.addFault(fault{kind: oneOf(w, powerOff, cutHost, stopAll), host: theOwner, at: lostAt, duration: outage})
 	for strict := false; w.chance(400_000); strict = !strict {
 		lostAt -= w.between(0, 2*time.Second)
 		w.at(lostAt, func() { w.setStrict(strict) })

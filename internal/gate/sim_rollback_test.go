@@ -9,7 +9,7 @@ import (
 // and starts the hosts in a random order.
 func (w *world) planDiskRollback() {
 	w.etcd.synchronous = true
-	f := &fault{point: -1}
+	f := &fault{}
 	w.faults = append(w.faults, f)
 	w.at(w.between(10*time.Second, horizon), func() {
 		e := w.etcd
