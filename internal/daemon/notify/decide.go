@@ -75,6 +75,7 @@ func (h history) isReminderDue(key string, now time.Time) bool {
 type observation struct {
 	status             api.Status
 	enabled            time.Time // when the first target was added
+	started            time.Time // of this daemon
 	clusterWork        bool      // an operation or a maintenance window is running
 	nodeWork           []string  // nodes in maintenance or with a host event
 	unsettled          []string  // nodes whose own conditions are unknown: unreachable, or just started
@@ -127,6 +128,7 @@ func decideSender(s api.Status) (sender string) {
 type problem struct {
 	api.Condition
 	active               bool
+	ended                bool // visibly absent for clearDelay
 	first, last, planned time.Time
 }
 
@@ -135,8 +137,11 @@ func (p problem) isDue(now time.Time) bool {
 	if isOutage(p.Condition) || disruptsClients(p.Condition) {
 		return p.active && age >= outageDelay
 	}
-	return p.active && (age >= quietLimit || age >= problemDelay && now.Sub(p.planned) >= problemDelay)
+	return p.active && (age >= quietLimit || age >= problemDelay && !p.isExpected(now))
 }
+
+// isExpected reports whether planned work has explained the problem until recently.
+func (p problem) isExpected(now time.Time) bool { return now.Sub(p.planned) < problemDelay }
 
 func problemKey(c api.Condition) string {
 	if c.Code.Info().Class == api.ClassOutage {
@@ -148,15 +153,16 @@ func problemKey(c api.Condition) string {
 	return c.Key()
 }
 
-// track returns the problems after o, by key. A problem stays until it has been visibly absent for clearDelay.
+// track returns the problems after o, by key. A problem stays until it has been absent for recoveryLimit.
 func track(before map[string]problem, o observation) map[string]problem {
 	now, after := o.status.At, map[string]problem{}
 	for key, p := range before {
 		p.active = false
-		if o.hides(p.Condition) {
+		if !p.ended && o.hides(p.Condition) {
 			p.first, p.last = p.first.Add(now.Sub(p.last)), now // hidden time counts neither as present nor as absent
 		}
-		if now.Sub(p.last) < clearDelay {
+		p.ended = now.Sub(p.last) >= clearDelay
+		if now.Sub(p.last) < recoveryLimit {
 			after[key] = p
 		}
 	}
@@ -170,8 +176,8 @@ func track(before map[string]problem, o observation) map[string]problem {
 			continue
 		}
 		p.first = before[key].first
-		if !known {
-			p.first = now
+		if !known || p.ended {
+			p = problem{first: now}
 		}
 		if o.isPlanned(c) {
 			p.planned = now
@@ -245,41 +251,6 @@ func (d *decision) addFailovers(o observation) {
 	}
 }
 
-func (d *decision) addProblems(problems map[string]problem, o observation) {
-	now, remind := o.status.At, false
-	for key, p := range problems {
-		remind = remind || p.isDue(now) && d.sent.isReminderDue(key, now)
-	}
-	if remind {
-		d.sent.put(datedKey(kindReminder, now), now, nil)
-	}
-	byKind := map[string]api.Conditions{}
-	for _, key := range slices.Sorted(maps.Keys(problems)) {
-		p, open, kind := problems[key], d.sent[key].Open, kindReminder
-		if open == nil || p.Severity == api.SeverityCritical && open.Severity != api.SeverityCritical {
-			kind = kindProblem
-		}
-		if p.isDue(now) && (kind == kindProblem || remind) {
-			byKind[kind] = append(byKind[kind], p.Condition)
-			d.sent.put(key, now, &p.Condition)
-		}
-	}
-	for _, key := range slices.Sorted(maps.Keys(d.sent)) {
-		_, tracked := problems[key]
-		if open := d.sent[key].Open; open != nil && !tracked && !o.hides(*open) {
-			if !o.isAcknowledged(key) {
-				byKind[kindResolved] = append(byKind[kindResolved], *open)
-			}
-			d.sent.put(key, now, nil)
-		}
-	}
-	for _, kind := range []string{kindResolved, kindProblem, kindReminder} {
-		if len(byKind[kind]) > 0 {
-			d.messages = append(d.messages, conditionsMessage(o.status, kind, byKind[kind]))
-		}
-	}
-}
-
 // decideCurrent returns the conditions of a queued message that still hold, by the shared history and by this node's own view. wait
 // is set if one of them is absent, but not yet for clearDelay.
 func decideCurrent(queued api.Conditions, sent history, problems map[string]problem, o observation) (current api.Conditions, wait bool) {
@@ -290,9 +261,11 @@ func decideCurrent(queued api.Conditions, sent history, problems map[string]prob
 		case recorded && r.Open == nil:
 		case p.active || o.hides(c):
 			current = append(current, c)
-		case tracked:
+		case tracked && !p.ended:
 			current = append(current, c)
 			wait = true
+		case recorded && decideSender(o.status) == o.status.SeenBy: // its incident lasts, and a relapse would send nothing
+			current = append(current, c)
 		}
 	}
 	return current, wait

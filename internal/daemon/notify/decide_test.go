@@ -18,6 +18,7 @@ type world struct {
 	observation
 	problems map[string]problem
 	sent     history
+	messages []api.Notification // of the last round
 }
 
 type change func(*world)
@@ -45,14 +46,15 @@ func raise(code api.Code, node string) change {
 func simulate(length time.Duration, changes ...change) (messages string, noPing time.Duration) {
 	var w world
 	for age := time.Duration(0); age < length; age += 10 * time.Second {
-		w.observation = observation{enabled: tuesday, status: api.Status{At: tuesday.Add(age), SeenBy: "n1", Leader: "n1"}}
+		w.observation = observation{enabled: tuesday, started: w.started}
+		w.status = api.Status{At: tuesday.Add(age), SeenBy: "n1", Leader: "n1"}
 		for _, name := range []string{"n2", "n1"} {
 			w.status.Members = append(w.status.Members, api.MemberStatus{Name: name, Role: cluster.RoleData, Reachable: true})
 		}
 		during(0, length, changes...)(&w)
 		w.problems = track(w.problems, w.observation)
 		d := decideMessages(w.sent, w.problems, w.observation)
-		w.sent = d.sent
+		w.sent, w.messages = d.sent, d.messages
 		for _, m := range d.messages {
 			messages += fmt.Sprintf(" %s@%s", strings.TrimSuffix(strings.Fields(m.Title)[1], ":"), age)
 		}

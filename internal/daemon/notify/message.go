@@ -1,7 +1,6 @@
 package notify
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -69,35 +68,63 @@ func rank(c api.Condition) int {
 	}, true)
 }
 
+// conditionsMessage lists each cause with its consequences below it. An outage comes first, whatever its cause.
 func conditionsMessage(s api.Status, kind string, conditions api.Conditions) api.Notification {
 	slices.SortStableFunc(conditions, func(a, b api.Condition) int { return rank(a) - rank(b) })
-	severity, title := api.SeverityWarning, ""
-	var lines []string
+	severity, prefix := api.SeverityWarning, ""
+	var causes api.Conditions
+	consequences := map[string]api.Conditions{}
 	for _, c := range conditions {
-		line := c.Message
-		if !strings.Contains(line, c.Node) {
-			line = c.Node + ": " + line
+		if cause := firstCause(s, conditions, c); cause == c || isOutage(c) {
+			causes = append(causes, c)
+		} else {
+			consequences[cause.Key()] = append(consequences[cause.Key()], c)
 		}
-		if kind == kindResolved && c.Code.Info().Class == api.ClassOutage { // the cause, such as a lost site, may persist
-			line = "the outage; " + s.Leader + " accepts writes"
-		}
-		title = cmp.Or(title, strings.ToUpper(kind)+": "+line)
 		if c.Severity == api.SeverityCritical {
 			severity = c.Severity
 		}
-		if kind == kindResolved {
-			line, severity = "Ended: "+line, api.SeverityNote
-		} else if c.Remedy != "" {
-			line += ". To do: " + c.Remedy
-		}
-		lines = append(lines, line)
 	}
-	if len(conditions) > 1 {
-		title += fmt.Sprintf(" (and %d more)", len(conditions)-1)
+	if kind == kindResolved {
+		severity, prefix = api.SeverityNote, "Ended: "
+	}
+	var lines []string
+	var listed api.Conditions
+	for _, cause := range causes {
+		lines = append(lines, prefix+conditionText(s, kind, cause)+remedyText(kind, cause))
+		listed = append(listed, cause)
+		for _, c := range consequences[cause.Key()] {
+			line := "- Consequence: " + conditionText(s, kind, c)
+			if c.Code.Info().Class != api.ClassRedundancy { // their remedy is to find the cause
+				line += remedyText(kind, c)
+			}
+			lines = append(lines, line)
+			listed = append(listed, c)
+		}
+	}
+	title := strings.ToUpper(kind) + ": " + conditionText(s, kind, causes[0])
+	if len(causes) > 1 {
+		title += fmt.Sprintf(" (and %d more)", len(causes)-1)
 	}
 	m := newMessage(s, kind, severity, title, append(lines, healthLine(s))...)
-	m.Conditions = conditions
+	m.Conditions = listed
 	return m
+}
+
+func remedyText(kind string, c api.Condition) string {
+	if kind == kindResolved || c.Remedy == "" {
+		return ""
+	}
+	return ". To do: " + c.Remedy
+}
+
+func conditionText(s api.Status, kind string, c api.Condition) string {
+	switch {
+	case kind == kindResolved && c.Code.Info().Class == api.ClassOutage: // the cause, such as a lost site, may persist
+		return "the outage; " + s.Leader + " accepts writes"
+	case !strings.Contains(c.Message, c.Node):
+		return c.Node + ": " + c.Message
+	}
+	return c.Message
 }
 
 func summaryMessage(s api.Status) api.Notification {
