@@ -2,6 +2,8 @@ package api
 
 import (
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -23,7 +25,25 @@ type Acknowledgement struct {
 // Covers reports whether the acknowledgement applies to c. That of a warning does not cover a finding that has become critical.
 func (a Acknowledgement) Covers(c Condition, now time.Time) bool {
 	hasEscalated := c.Severity == SeverityCritical && a.Severity != SeverityCritical
-	return a.Code == c.Code && a.Subject == c.Subject && now.Before(a.Until) && !hasEscalated
+	return a.Code == c.Code && c.HasSubject(a.Subject) && now.Before(a.Until) && !hasEscalated
+}
+
+// HasSubject reports whether subject selects the finding. That includes the subjects of pgha 0.5.0, which named the present holder.
+func (c Condition) HasSubject(subject string) bool {
+	if subject == c.Subject || c.Code != CodeLockQueue && c.Code != CodeVacuumHeldBack {
+		return subject == c.Subject
+	}
+	switch kind, name, _ := strings.Cut(subject, " "); kind {
+	case "session", "reader":
+		return strings.Contains(c.Message, "session "+name+" ")
+	case "prepared":
+		return strings.Contains(c.Message, "prepared transaction "+strconv.Quote(name))
+	case "temporary":
+		database, rest, _ := strings.Cut(name, ".pg_temp_")
+		_, table, _ := strings.Cut(rest, ".")
+		return c.Subject == kind+" "+database+"."+table
+	}
+	return false
 }
 
 // IsFinding reports whether the condition concerns the application; see [ClassApplication].

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -26,8 +27,9 @@ const (
 
 // holder keeps vacuum from removing or freezing rows.
 type holder struct {
-	Kind                 string
-	PID                  int // of a slot: its consumer, or 0
+	Kind string
+	PID  int // of a slot: its consumer, or 0
+	// The Name of a session is the first word of its application_name, whose rest often has a process ID.
 	Name, User, Database string
 	// Position changes whenever the holder advances.
 	Position string
@@ -39,7 +41,8 @@ type holder struct {
 const (
 	// A replica reports only its readers: its slots and prepared transactions are copies. One vacuum does not hold back another.
 	holdersSQL = `
-SELECT CASE WHEN pg_is_in_recovery() THEN 'reader' ELSE 'session' END, pid, pid::text, coalesce(usename, '')::text, datname::text,
+SELECT CASE WHEN pg_is_in_recovery() THEN 'reader' ELSE 'session' END, pid, substring(application_name FROM '^[A-Za-z_]*'),
+       coalesce(usename, '')::text, datname::text,
        concat(xact_start, coalesce(backend_xid, backend_xmin)), greatest(age(backend_xid), age(backend_xmin)),
        coalesce(age(backend_xid) >= coalesce(age(backend_xmin), 0), false)
   FROM pg_stat_activity
@@ -93,9 +96,14 @@ func (s server) oldTables(ctx context.Context, database string, age int64) (tabl
 	return tables, err
 }
 
+// subject stays the same when the holder returns in another session.
 func (h holder) subject() string {
-	if h.Kind == kindTemporary {
-		return api.Clip(h.Kind + " " + h.Database + "." + h.Name)
+	switch h.Kind {
+	case kindSession, kindReader:
+		return api.Clip(h.Kind + " " + h.User + "@" + h.Database + api.Paren(h.Name))
+	case kindTemporary:
+		_, table, _ := strings.Cut(h.Name, ".") // the schema has the session's number
+		return api.Clip(h.Kind + " " + h.Database + "." + table)
 	}
 	return api.Clip(h.Kind + " " + h.Name)
 }

@@ -83,19 +83,53 @@ func requireLasting(t *testing.T, find finder, wants ...string) api.Conditions {
 	return found
 }
 
+// findSlowQueues spares a test the wait until its transactions count as slow.
+func (s testServer) findSlowQueues() finder {
+	check := &sessionCheck{server: s.server}
+	return func(ctx context.Context, now time.Time) (api.Conditions, error) {
+		all, err := s.sessions(ctx)
+		for i := range all {
+			all[i].Seconds += sessionInterval.Seconds()
+		}
+		return check.findQueues(ctx, all, now), err
+	}
+}
+
+func TestLockQueueOutlastsItsSessions(t *testing.T) {
+	s := startServer(t)
+	find := s.findSlowQueues()
+	s.SQL(t, "postgres", "CREATE TABLE public.a AS SELECT 0 AS i", "CREATE UNIQUE INDEX ON public.a (i)", "CREATE TABLE public.b ()")
+	first := s.session(t, "BEGIN; UPDATE public.a SET i = 1")
+	s.block(t, "UPDATE public.a SET i = 2")
+	before := requireLasting(t, find, "on public.a")[0]
+	must.Succeed(t, first.Close(t.Context()))
+	wait.Until(t, "the update", func() bool { return s.SQL(t, "postgres", "TABLE public.a") == "2" })
+	for _, sql := range []string{"INSERT INTO public.a VALUES (3)", "INSERT INTO public.a VALUES (4)", "TRUNCATE public.b"} {
+		s.session(t, "BEGIN; "+sql)
+		s.block(t, sql)
+	}
+	found, err := find(t.Context(), time.Now().Add(time.Hour))
+	if err != nil || len(found) != 1 || found[0].Subject != before.Subject || before.Subject != "postgres.public.a" {
+		t.Errorf("after %+v: got %+v, %v", before, found, err)
+	}
+	if found, _ = find(t.Context(), time.Now().Add(2*time.Hour)); len(found) != 2 {
+		t.Errorf("want a finding for each table, got %v", found)
+	}
+}
+
 func TestLockQueues(t *testing.T) {
 	s := startServer(t, "max_prepared_transactions=1")
-	check := &sessionCheck{server: s.server}
+	find := s.findSlowQueues()
 	s.SQL(t, "postgres", "CREATE TABLE public.a AS SELECT 1 AS i", "CREATE TABLE public.b (i int)")
 	s.session(t, "BEGIN; SELECT pg_advisory_lock(1); INSERT INTO public.b VALUES (1)")
 	s.block(t, "SELECT pg_advisory_lock(1)")
 	s.block(t, "CREATE INDEX CONCURRENTLY ON public.b (i)")
-	requireLasting(t, check.find)
+	requireLasting(t, find)
 	s.SQL(t, "postgres", "BEGIN; UPDATE public.a SET i = 2; PREPARE TRANSACTION 'it''s \"$x\"\n\\'")
 	s.block(t, "UPDATE public.a SET i = i + 10")
-	s.runRemedy(t, requireLasting(t, check.find, `on public.a in database "postgres"`)[0])
+	s.runRemedy(t, requireLasting(t, find, `on public.a in database "postgres"`)[0])
 	wait.Until(t, "the update", func() bool { return s.SQL(t, "postgres", "TABLE public.a") == "11" })
-	requireLasting(t, check.find)
+	requireLasting(t, find)
 }
 
 func TestHolders(t *testing.T) {
@@ -108,13 +142,18 @@ func TestHolders(t *testing.T) {
 	for _, c := range requireLasting(t, check.find, "slot forgotten", `prepared transaction "orphan"`) {
 		s.runRemedy(t, c)
 	}
-	requireLasting(t, check.find, fmt.Sprint("session ", reader.PgConn().PID()))
+	session := fmt.Sprint("session ", reader.PgConn().PID())
+	if c := requireLasting(t, check.find, session)[0]; c.Subject != "session postgres@postgres (shop)" {
+		t.Errorf("the subject is %q", c.Subject)
+	}
 	_, err := reader.Exec(t.Context(), `COMMIT; CREATE TEMP TABLE "Old rows" (note text)`)
 	must.Succeed(t, err)
 	requireLasting(t, check.find)
 	s.SQL(t, "postgres", "UPDATE pg_class SET relfrozenxid = '3700000000' WHERE relname = 'Old rows'",
 		"UPDATE pg_database SET datfrozenxid = '3700000000' WHERE datname = 'postgres'")
-	requireLasting(t, check.find, `."Old rows"`)
+	if c := requireLasting(t, check.find, `."Old rows"`)[0]; c.Subject != `temporary postgres."Old rows"` {
+		t.Errorf("the subject is %q", c.Subject)
+	}
 	wraparound := s.explainWraparound(t.Context(), "postgres", api.Wraparound("postgres", "transaction", 13e8)[0])
 	s.runRemedy(t, wraparound)
 	_, err = reader.Exec(t.Context(), `TABLE "Old rows"; DISCARD TEMP`) // only the application gives up its table

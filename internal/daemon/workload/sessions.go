@@ -29,7 +29,8 @@ SELECT coalesce(usename, '')::text, coalesce(datname, '')::text, count(*), count
 // sessionCheck finds lock queues, and connections near their limit.
 type sessionCheck struct {
 	server
-	seen sightings
+	seen   sightings
+	queues map[string]lockQueue // of the recent runs, by subject
 }
 
 func (c *sessionCheck) find(ctx context.Context, now time.Time) (found api.Conditions, err error) {
@@ -44,14 +45,8 @@ func (c *sessionCheck) find(ctx context.Context, now time.Time) (found api.Condi
 			return nil, err
 		}
 	}
+	found = c.findQueues(ctx, sessions, now)
 	seen := sightings{}
-	for _, q := range lockQueues(sessions) {
-		// Clients with a timeout give up and return, so a queue can be older than each of its waits.
-		observed := seen.carry(c.seen, q.subject(), now)
-		if max(observed, q.longestWait) >= lockQueueAfter && len(found) < maxFindings {
-			found = append(found, c.describeQueue(ctx, q))
-		}
-	}
 	if used*100 >= slots*api.ConnectionsWarning && seen.carry(c.seen, "connections", now) >= connectionsHighAfter {
 		high, err := c.describeConnections(ctx, used, slots)
 		if err != nil {

@@ -3,6 +3,7 @@ package workload
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"pgha/api"
@@ -63,7 +64,8 @@ func (c *vacuumCheck) find(ctx context.Context, now time.Time) (found api.Condit
 	seen := sightings{}
 	for _, h := range holders {
 		held := seen.carry(c.seen, h.subject()+" "+h.Position, now)
-		if h.isHarmful(held, state.FreezeTableAge) && len(found) < maxFindings {
+		hasOlder := slices.ContainsFunc(found, func(f api.Condition) bool { return f.Subject == h.subject() })
+		if h.isHarmful(held, state.FreezeTableAge) && !hasOlder && len(found) < maxFindings {
 			message := fmt.Sprintf("%s holds back vacuum by %d transactions", h.describe(), h.Age)
 			found = append(found, api.CodeVacuumHeldBack.New(message, c.holderRemedy(ctx, h)).About(h.subject()))
 		}

@@ -1,11 +1,16 @@
 package workload
 
 import (
+	"context"
+	"errors"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"pgha/api"
+	"pgha/internal/pg/activity"
 )
 
 func TestCrashHistory(t *testing.T) {
@@ -30,6 +35,31 @@ func TestCrashHistory(t *testing.T) {
 		}
 		if found := h.findings(11); found != nil {
 			t.Errorf("after a restart: %v", found)
+		}
+	}
+}
+
+// Each character is one run with new sessions: s has a slow blocker, and q a quick one. ! marks a finding.
+func TestAgeOfLockQueue(t *testing.T) {
+	noSlot := func(context.Context, func(*pgx.Conn) error) error { return errors.New("too many clients") }
+	for runs, want := range map[string]string{
+		"ssssssssq": "......!!.",
+		"qqqqqqqqq": ".........",
+		"sssqqssss": "......!!!",
+		"sssqqqsss": ".........",
+	} {
+		check, now, got := &sessionCheck{server: server{read: noSlot}}, time.Now(), ""
+		check.local.Timeout = visitTimeout
+		for i, run := range runs {
+			sessions := []activity.Session{
+				{PID: 100 + i, Database: "app", Blocks: 1, Seconds: map[rune]float64{'s': 12, 'q': 0.1}[run]},
+				{PID: 200 + i, Type: "client backend", Depth: 1},
+			}
+			got += []string{".", "!"}[len(check.findQueues(t.Context(), sessions, now))]
+			now = now.Add(sessionInterval)
+		}
+		if got != want {
+			t.Errorf("%s: got %s, want %s", runs, got, want)
 		}
 	}
 }

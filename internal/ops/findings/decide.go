@@ -24,29 +24,30 @@ func decideChange(stored []api.Acknowledgement, present api.Conditions, req api.
 		return change{}, cluster.Errorf(cluster.CodeBadRequest, "%q is not the code of a finding about the application: %s",
 			req.Code, listChoices(present))
 	}
-	selects := func(code api.Code, subject string) bool {
-		return code == req.Code && (req.Subject == "" || subject == req.Subject)
+	selected := slices.DeleteFunc(withoutNodes(present.With(req.Code)), func(f api.Condition) bool {
+		return req.Subject != "" && !f.HasSubject(req.Subject)
+	})
+	selects := func(a api.Acknowledgement) bool {
+		isPresent := slices.ContainsFunc(selected, func(f api.Condition) bool { return f.HasSubject(a.Subject) })
+		return a.Code == req.Code && (isPresent || req.For == 0 && (req.Subject == "" || a.Subject == req.Subject))
 	}
 	c := change{changed: []api.Acknowledgement{}}
 	for _, a := range stored {
 		switch {
 		case !now.Before(a.Until):
-		case req.For == 0 && selects(a.Code, a.Subject):
+		case !selects(a):
+			c.all = append(c.all, a)
+		case req.For == 0:
 			a.Until = time.Time{}
 			c.changed = append(c.changed, a)
-		default:
-			c.all = append(c.all, a)
 		}
 	}
 	if req.For == 0 {
 		return c, nil
 	}
-	for _, f := range withoutNodes(present) {
-		if selects(f.Code, f.Subject) {
-			c.all = slices.DeleteFunc(c.all, func(a api.Acknowledgement) bool { return a.Code == f.Code && a.Subject == f.Subject })
-			a := api.Acknowledgement{Code: f.Code, Subject: f.Subject, Severity: f.Severity, Until: now.Add(req.For).UTC()}
-			c.changed = append(c.changed, a)
-		}
+	for _, f := range selected {
+		a := api.Acknowledgement{Code: f.Code, Subject: f.Subject, Severity: f.Severity, Until: now.Add(req.For).UTC()}
+		c.changed = append(c.changed, a)
 	}
 	if len(c.changed) == 0 {
 		return change{}, cluster.Errorf(cluster.CodeConflict, "there is no finding %s%s: %s",

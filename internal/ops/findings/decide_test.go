@@ -47,3 +47,23 @@ func TestDecideChange(t *testing.T) {
 		}
 	}
 }
+
+func TestReleasedSubjectsStillApply(t *testing.T) {
+	now := time.Now()
+	for subject, f := range map[string]api.Condition{
+		"session 12":                 api.CodeLockQueue.New("its first blocker is session 12 (app@app, active)", "").About("app.public.t"),
+		"prepared x":                 api.CodeLockQueue.New(`its first blocker is prepared transaction "x" (app@app)`, "").About("app"),
+		"reader 12":                  api.CodeVacuumHeldBack.New("in session 12 of user", "").About("reader app@app"),
+		"temporary app.pg_temp_3.t1": api.CodeVacuumHeldBack.New("", "").About("temporary app.t1"),
+	} {
+		stored := []api.Acknowledgement{{Code: f.Code, Subject: subject, Until: now.Add(time.Hour)}}
+		if !stored[0].Covers(f, now) || f.HasSubject(subject[:len(subject)-1]) {
+			t.Errorf("%s does not select exactly %v", subject, f)
+		}
+		renewed, _ := decideChange(stored, api.Conditions{f}, api.AcknowledgeRequest{Code: f.Code, Subject: subject, For: time.Hour}, now)
+		ended, _ := decideChange(stored, api.Conditions{f}, api.AcknowledgeRequest{Code: f.Code, Subject: f.Subject}, now)
+		if len(renewed.all) != 1 || renewed.all[0].Subject != f.Subject || len(ended.changed) != 1 {
+			t.Errorf("%s: renewed %v, ended %v", subject, renewed, ended)
+		}
+	}
+}
