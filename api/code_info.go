@@ -15,7 +15,7 @@ type CodeInfo struct {
 	Label, Title  string   // set if they differ from the defaults of [Code.Label] and [Code.Title]
 	Class         Class
 	Check         string // doctor's check for this code; without one, the check "problems" or "status" shows it
-	// Alerts report the same problem from other metrics, in all cases or in some. The general alerts wait while one of them is active.
+	// Alerts report the condition, or an outage that includes it. The general alerts leave it to them.
 	Alerts []string
 }
 

@@ -21,6 +21,7 @@ const (
 	CodeAddressLost         Code = "address_lost"
 	CodeClockWrong          Code = "clock_wrong"
 	CodeClockDisputed       Code = "clock_disputed"
+	CodeClockDrift          Code = "clock_drift"
 	CodePostgresStopped     Code = "postgres_stopped"
 	CodePostgresBusy        Code = "postgres_busy"
 	CodeDataMissing         Code = "data_missing"
@@ -29,6 +30,7 @@ const (
 	CodeReplicaDiverged     Code = "replica_diverged"
 	CodeReplicaNotStreaming Code = "replica_not_streaming"
 	CodeReplicaNotInSync    Code = "replica_not_in_sync"
+	CodeReplicaLagging      Code = "replica_lagging"
 	CodeSiteLagging         Code = "site_lagging"
 	CodeSiteMoveUnfinished  Code = "site_move_unfinished"
 	CodeEtcdLinkDown        Code = "etcd_link_down"
@@ -98,22 +100,25 @@ const (
 	CodeSlotLost             Code = "slot_lost"
 	CodeClientLogin          Code = "client_login"
 	CodeServerFilesReplaced  Code = "server_files_replaced"
+	CodeJobStuck             Code = "job_stuck"
+	CodeJobFailing           Code = "job_failing"
 	CodeUnclassified         Code = "unclassified"
 )
 
 // Codes of findings; see [ClassApplication].
 const (
-	CodeLockQueue         Code = "lock_queue"
-	CodePostgresCrashes   Code = "postgres_crashes"
-	CodeVacuumHeldBack    Code = "vacuum_held_back"
-	CodeSequenceExhausted Code = "sequence_exhausted"
-	CodeInvalidIndex      Code = "invalid_index"
-	CodeMultiXactMembers  Code = "multixact_members"
-	CodeConnectionsHigh   Code = "connections_high"
-	CodePasswordExpiring  Code = "password_expiring"
-	CodeCronStopped       Code = "cron_stopped"
-	CodePoolerLogins      Code = "pooler_logins"
-	CodePoolerStatements  Code = "pooler_statements"
+	CodeLockQueue          Code = "lock_queue"
+	CodePostgresCrashes    Code = "postgres_crashes"
+	CodeVacuumHeldBack     Code = "vacuum_held_back"
+	CodeSequenceExhausted  Code = "sequence_exhausted"
+	CodeInvalidIndex       Code = "invalid_index"
+	CodeMultiXactMembers   Code = "multixact_members"
+	CodeConnectionsHigh    Code = "connections_high"
+	CodePasswordExpiring   Code = "password_expiring"
+	CodeCronStopped        Code = "cron_stopped"
+	CodeClientCertExpiring Code = "client_certificate_expiring"
+	CodePoolerLogins       Code = "pooler_logins"
+	CodePoolerStatements   Code = "pooler_statements"
 )
 
 // Codes of daemon components. Each is active from a failed attempt until the next successful one.
@@ -235,7 +240,7 @@ var clusterCodes = []CodeInfo{
 	critical(CodeGateShut, "the primary runs, but its gate admits no writers").outage().alerts("PghaGateShut", "PghaNoPrimary"),
 	critical(CodeStrictWritesWait, "strict mode blocks commits, because no replica is synchronous").outage().alerts("PghaWritesBlocked", "PghaNoPrimary"),
 	critical(CodeCommitsAtRisk, "acknowledged commits may be on one disk only, although there are several data nodes").
-		redundancy().alerts("PghaNoReplica", "PghaPromiseBroken", "PghaNoPrimary"),
+		redundancy().alerts("PghaNoReplica", "PghaPromiseBroken", "PghaNoPrimary").check("sync"),
 	critical(CodeCommitsMissing, "there is no primary, and the node lacks acknowledged commits").alerts("PghaNoPrimary"),
 	warning(CodeNodeLossUncovered, "the loss of the node would stop writes").redundancy().alerts("PghaNodeLossNotCovered", "PghaPausedForLong"),
 	critical(CodeMemberUnreachable, "pgha on the node does not answer: it is down, or [the path is broken](networks.md#a-broken-path)").
@@ -243,15 +248,21 @@ var clusterCodes = []CodeInfo{
 	critical(CodeAddressLost, "the host no longer has the node's address").alerts("PghaNodeDown"),
 	critical(CodeClockWrong, "the node's [clock](runbooks/wrong-clock.md) is more than a minute from the majority's").check("clock-offset"),
 	critical(CodeClockDisputed, "clocks are more than a minute apart, and none has a majority").check("clock-offset"),
-	critical(CodePostgresStopped, "PostgreSQL does not run on the node").restart().alerts("PghaPostgresDown"),
+	note(CodeClockDrift, "the node's clock is more than 2 s from the median of all clocks").check("clock-offset").alerts("PghaClockOffset"),
+	critical(CodePostgresStopped, "PostgreSQL does not run on the node").restart().alerts("PghaPostgresDown").check("postgres"),
 	note(CodePostgresBusy, "a recovery, a shutdown, a copy, or a checkpoint that a session waits for has taken more than 10 s"),
 	critical(CodeDataMissing, "the node's data directory holds no database, and no copy is under way").alerts("PghaPostgresDown"),
 	critical(CodeDiskUnmounted, "the disk that held the node's data is not mounted").alerts("PghaPostgresDown"),
 	critical(CodeEtcdDataLost, "the data of the node's etcd member is missing or damaged"),
-	critical(CodeReplicaDiverged, "the replica cannot follow the primary and needs a new copy").alerts("PghaReplicaNotStreaming", "PghaPostgresDown"),
-	warning(CodeReplicaNotStreaming, "the replica receives no WAL; the message has its last error").restart().alerts("PghaReplicaNotStreaming"),
-	warning(CodeReplicaNotInSync, "no replica is synchronous yet").restart().alerts("PghaPromiseBroken"),
-	warning(CodeSiteLagging, "the recovery point of a remote replica is more than 60 s old").restart().alerts("PghaSiteLags"),
+	critical(CodeReplicaDiverged, "the replica cannot follow the primary and needs a new copy").alerts("PghaReplicaNotStreaming", "PghaPostgresDown").
+		check("timelines"),
+	warning(CodeReplicaNotStreaming, "the replica receives no WAL; the message has its last error").restart().alerts("PghaReplicaNotStreaming").
+		check("replication"),
+	warning(CodeReplicaNotInSync, "no replica is synchronous yet").restart().alerts("PghaPromiseBroken").check("sync"),
+	note(CodeReplicaLagging, "a replica in the active site has yet to receive more than 256 MB of WAL").
+		check("replication").alerts("PghaReplicaLags"),
+	warning(CodeSiteLagging, "the recovery point of a remote replica is more than 60 s old").restart().alerts("PghaSiteLags").
+		check("replication"),
 	warning(CodeSiteMoveUnfinished, "the primary is outside the active site"),
 	warning(CodeEtcdLinkDown, "the node's etcd member does not hear the leader").restart(),
 	warning(CodeEtcdOrphanMember, "an etcd member (subject: its ID) belongs to no node"),
@@ -269,8 +280,8 @@ var clusterCodes = []CodeInfo{
 	warning(CodeMixedVersions, "nodes run different versions of pgha").restart().check("version"),
 	warning(CodeUpgradeRolledBack, "a new version of pgha failed on the node"),
 	note(CodeUpgradePending, "the installed version of pgha (subject) is not the running one"),
-	note(CodePackagesPending, "updated programs wait for a restart"),
-	note(CodeSettingsPending, "changed settings wait for a restart"),
+	note(CodePackagesPending, "updated programs wait for a restart").alerts("PghaRestartPending"),
+	note(CodeSettingsPending, "changed settings wait for a restart").alerts("PghaRestartPending"),
 	warning(CodeRestoreRunning, "a restore has not finished; critical while clients are refused").
 		or(SeverityCritical).restart().alerts("PghaNoPrimary"),
 	note(CodeMajorUpgrade, "a major upgrade runs, or its old data is still kept; critical while clients wait").
@@ -278,8 +289,8 @@ var clusterCodes = []CodeInfo{
 	warning(CodeCAExpiring, "the CA expires within a year; a warning in the last 90 days").or(SeverityNote).alerts("PghaCAExpires"),
 	note(CodeCARotating, "a rotation of the CA has not finished"),
 	warning(CodeArchivingSuspended, "WAL is deleted without being archived, because a disk was nearly full"),
-	warning(CodeArchivingLate, "WAL has waited more than 10 minutes to be archived").alerts("PghaArchiveBehind"),
-	critical(CodeArchivingFillsDisk, "unarchived WAL is filling the disk").alerts("PghaBackupDiskFills"),
+	warning(CodeArchivingLate, "WAL has waited more than 10 minutes to be archived").alerts("PghaArchiveBehind").check("archiving"),
+	critical(CodeArchivingFillsDisk, "unarchived WAL is filling the disk").alerts("PghaBackupDiskFills").check("archiving"),
 	warning(CodeWALGap, "a range of WAL (subject) is missing in the store").alerts("PghaBackupGap"),
 	critical(CodeBackupDamaged, "a backup (subject) has page checksum errors").check("backup-checksums"),
 	critical(CodeCommitsLost, "the primary has lost commits that [a replica (subject) still has](kept-data.md)").check("data"),
@@ -301,8 +312,9 @@ var nodeCodes = []CodeInfo{
 	critical(CodeInodesLow, "less than 2% of the data disk's inodes are free").check("disk-files").alerts("PghaWritesBlocked"),
 	warning(CodeCertificateExpiring, "a certificate (subject) expires within 15 days; critical once expired").
 		or(SeverityCritical).check("certificates").alerts("PghaCertificateExpires"),
-	critical(CodeEtcdAlarm, "etcd has raised an alarm (subject)"),
-	warning(CodeFirewallUnconfirmed, "a firewall change waits for confirmation").alerts("PghaFirewallUnconfirmed"),
+	critical(CodeEtcdAlarm, "etcd has raised an alarm (subject)").check("etcd-size"),
+	warning(CodeFirewallUnconfirmed, "a firewall change waits for confirmation").alerts("PghaFirewallUnconfirmed").
+		check("firewall-trial"),
 	critical(CodeProcessFailing, "a supervised program (subject) keeps exiting").alerts("PghaChildRestarts", "PghaProxyDown"),
 	warning(CodeProcessStart, "a supervised program (subject) cannot be started or adopted").alerts("PghaProxyDown"),
 	critical(CodeStartBlocked, "pgha or PostgreSQL (subject) runs, but [would not start again](troubleshooting.md#the-next-start)").check("next-start"),
@@ -321,7 +333,8 @@ var nodeCodes = []CodeInfo{
 		or(SeverityCritical).check("read-only").alerts("PghaWritesBlocked"),
 	critical(CodeCommitWait, "a commit has waited 10 seconds for a synchronous replica").check("commit-wait").alerts("PghaWritesBlocked"),
 	warning(CodeReplayStalled, "WAL replay does not advance").check("replay").alerts("PghaReplicaLags"),
-	warning(CodeReplayBehind, "WAL replay is paused, would delay a failover by 10 seconds, or is more than 1 GB behind").restart().alerts("PghaReplicaLags"),
+	warning(CodeReplayBehind, "WAL replay is paused, would delay a failover by 10 seconds, or is more than 1 GB behind").restart().alerts("PghaReplicaLags").
+		check("replay"),
 	warning(CodeWraparound, "the transaction or multixact ID age exceeds 1 billion; critical above 1.6 billion").
 		or(SeverityCritical).check("wraparound").alerts("PghaWraparound", "PghaWraparoundNear"),
 	critical(CodeConnectionsExhausted, "95% of the connection slots are in use").check("connections").alerts("PghaWritesBlocked"),
@@ -329,18 +342,24 @@ var nodeCodes = []CodeInfo{
 	critical(CodeSlotLost, "a replication slot has lost required WAL").check("slots"),
 	critical(CodeClientLogin, "three [test sessions](status.md#test-sessions) in a row have failed in a database; the message has the server's error"),
 	critical(CodeServerFilesReplaced, "the running PostgreSQL cannot load a library that a package has replaced").restart(),
+	warning(CodeJobStuck, "a [periodic job](#periodic-jobs) (subject) has made no progress for 15 minutes"),
+	warning(CodeJobFailing, "a [periodic job](#periodic-jobs) (subject) has failed for 15 minutes; the message has its last error"),
 	warning(CodeUnclassified, "an older version of pgha reported a line without a code"),
 }
 
 var applicationCodes = []CodeInfo{
-	finding(CodeLockQueue, "sessions have waited a minute for a lock; the message names the first blocker"),
+	finding(CodeLockQueue, "sessions have waited a minute for a lock; the message names the first blocker").check("lock-waits"),
 	finding(CodePostgresCrashes, "PostgreSQL has crashed at least three times within an hour; each crash ends all sessions"),
-	finding(CodeVacuumHeldBack, "a transaction, a replica's reader, a slot or a temporary table has held back vacuum for long"),
+	finding(CodeVacuumHeldBack, "a transaction, a replica's reader, a slot or a temporary table has held back vacuum for long").
+		check("long-transactions").alerts("PghaLongTransaction"),
 	finding(CodeSequenceExhausted, "a sequence, or an integer column that takes its values, is past 75% of its range").or(SeverityCritical),
 	finding(CodeInvalidIndex, "an index is invalid and is not being built; a unique one may admit duplicates").or(SeverityCritical),
 	finding(CodeMultiXactMembers, "the space for multixact members is running out").or(SeverityCritical),
-	finding(CodeConnectionsHigh, "85% of the connection slots are in use; the message names the largest user"),
+	finding(CodeConnectionsHigh, "85% of the connection slots are in use; the message names the largest user").check("connections").
+		alerts("PghaConnectionsNearLimit"),
 	finding(CodePasswordExpiring, "the password of a user (subject) that has sessions expires within a week, or has expired"),
+	finding(CodeClientCertExpiring,
+		"the last [client certificate](runbooks/users.md#client-certificates) of a user (subject) expires soon, or has expired"),
 	finding(CodeCronStopped, "the scheduler of [pg_cron](extensions.md#pg_cron) has not run on the primary for a minute"),
 	finding(CodePoolerLogins,
 		"the connection limit of the database `postgres` is nearly used up, which [blocks pooled logins](pooler.md#objects-created-in-your-databases)"),
@@ -398,8 +417,8 @@ var componentCodes = []CodeInfo{
 	warning(CodeTimelineHistory, "restoring a deleted timeline history file, which every copy needs").check("next-start"),
 	warning(CodePostgresDatabase, "creating the dropped database `postgres` again"),
 	warning(CodeReplica, "rewinding or copying a replica"),
-	warning(CodeDatabaseRoles, "maintaining pgha's own roles"),
-	warning(CodeReplicationSlots, "maintaining replication slots"),
+	warning(CodeDatabaseRoles, "maintaining pgha's own roles").check("roles"),
+	warning(CodeReplicationSlots, "maintaining replication slots").alerts("PghaSlotRetainsWal"),
 	warning(CodeReplicationClients, "keeping out a replication client that uses a node's name"),
 	warning(CodeLogicalSlots, "keeping logical slots usable after a failover"),
 	warning(CodeSlotCopyStalled, "a replica's copy of a logical slot has been behind for two minutes without advancing"),

@@ -3,6 +3,7 @@ package api
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -78,37 +79,100 @@ func TestManualListsEveryCode(t *testing.T) {
 	checkDerived(t, "../docs/conditions.md", `(?m)(^\| \x60\w+\x60 \| [a-z, ]+ \| .+ \|\n)+`, tables...)
 }
 
-func TestGeneralAlertsKnowTheSpecificOnes(t *testing.T) {
-	const path, maintenance = "../assets/prometheus/rules.yml", "PghaMaintenanceForLong"
-	rules := readText(t, path)
-	var terms []string
-	add := func(code Code, alerts string) {
-		terms = append(terms, fmt.Sprintf(`label_replace(%s, "code", %q, "", "")`, alerts, code))
+const rulesPath = "../assets/prometheus/rules.yml"
+
+// codePattern returns the matching codes as a regular expression.
+func codePattern(matches func(CodeInfo) bool) string {
+	var codes []string
+	for _, info := range Codes() {
+		if matches(info) {
+			codes = append(codes, string(info.Code))
+		}
+	}
+	return strings.Join(codes, "|")
+}
+
+// alertExpressions returns the expression of each alert by its name.
+func alertExpressions(t *testing.T) map[string]string {
+	t.Helper()
+	byName := map[string]string{}
+	alert := regexp.MustCompile(`(?s)- alert: (\w+)\s+expr:[\s|]+(.*?)labels:`)
+	for _, match := range alert.FindAllStringSubmatch(readText(t, rulesPath), -1) {
+		byName[match[1]] = match[2]
+	}
+	return byName
+}
+
+// selectedCodes returns the conditions that an expression reports.
+func selectedCodes(expr string) []string {
+	if match := regexp.MustCompile(`active\{code=~?"(.*?)"`).FindStringSubmatch(expr); match != nil {
+		return strings.Split(match[1], "|")
+	}
+	return nil
+}
+
+func TestAlertsAndCodesNameEachOther(t *testing.T) {
+	alerts := alertExpressions(t)
+	for name, expr := range alerts {
+		for _, code := range selectedCodes(expr) {
+			if Code(code).Info().Meaning == "" {
+				t.Errorf("%s selects the unknown code %s", name, code)
+			}
+		}
 	}
 	for _, info := range Codes() {
-		names := slices.Clone(info.Alerts)
-		if info.Class == ClassRestart && info.Code != CodeMaintenance {
-			names = append(names, maintenance)
-		}
-		for _, name := range names {
-			if !strings.Contains(rules, "- alert: "+name+"\n") {
+		for _, name := range info.Alerts {
+			if alerts[name] == "" {
 				t.Errorf("%s names the unknown alert %s", info.Code, name)
 			}
 		}
-		if len(names) > 0 {
-			add(info.Code, fmt.Sprintf("ALERTS{alertname=~%q}", strings.Join(names, "|")))
-		}
-		if info.Class == ClassRedundancy {
-			add(info.Code, fmt.Sprintf("max by (cluster) (ALERTS{alertname=%q})", maintenance))
+	}
+}
+
+func TestGeneralAlertsKnowTheSpecificOnes(t *testing.T) {
+	alerts := alertExpressions(t)
+	isSelected := func(info CodeInfo) bool {
+		return slices.ContainsFunc(info.Alerts, func(name string) bool {
+			return slices.Contains(selectedCodes(alerts[name]), string(info.Code))
+		})
+	}
+	terms := []string{fmt.Sprintf("pgha:conditions:active{code!~%q}", codePattern(isSelected))}
+	ofCluster := regexp.MustCompile(`^max by \(cluster(, rule)?\)`)
+	for _, name := range slices.Sorted(maps.Keys(alerts)) {
+		for _, scope := range []string{"cluster", "cluster, node"} {
+			codes := codePattern(func(info CodeInfo) bool {
+				namesNoNode := ofCluster.MatchString(alerts[name]) || info.Class == ClassOutage
+				return slices.Contains(info.Alerts, name) && !isSelected(info) && namesNoNode == (scope == "cluster")
+			})
+			if codes != "" {
+				terms = append(terms,
+					fmt.Sprintf("unless (pgha:conditions:active{code=~%q} and on (%s) ALERTS{alertname=%q})", codes, scope, name))
+			}
 		}
 	}
 	const indent = "            "
-	checkDerived(t, path, `(?m)(^ +(or )?label_replace\(.*ALERTS.*\n)+`, indent+strings.Join(terms, "\n"+indent+"or ")+"\n")
+	checkDerived(t, rulesPath, `(?m)(^ {12}(unless \()?pgha:conditions:active.*\n)+`, indent+strings.Join(terms, "\n"+indent)+"\n")
+
+	expected := codePattern(func(info CodeInfo) bool { return info.Class == ClassRestart && info.Code != CodeMaintenance })
+	checkDerived(t, rulesPath, `pgha_conditions\{.*?\}`, fmt.Sprintf("pgha_conditions{code=~%q}", expected))
+}
+
+func TestAlertsHaveTheSharedThresholds(t *testing.T) {
+	for before, value := range map[string]float64{
+		"expr: pgha_disk_free_bytes / pgha_disk_size_bytes < ": DiskCritical / 100.0,
+		"etcd_server_quota_backend_bytes > ":                   EtcdSizeWarning / 100.0,
+		"> on (cluster, node) group_left () ":                  SlotWarning / 100.0,
+		`{certificate!="ca"} - time()) < `:                     CertificateWarning.Hours() / 24,
+		"key_expiry_timestamp_seconds) - time() < ":            StoreKeyWarning.Hours() / 24,
+		"check_last_success_timestamp_seconds)) > ":            RestoreCheckMaxAge.Hours() / 24,
+	} {
+		checkDerived(t, rulesPath, regexp.QuoteMeta(before)+`[\d.]+`, fmt.Sprint(before, value))
+	}
 }
 
 // An alert that several conditions name, or one whose severity varies, has one of their severities.
 func TestAlertsHaveTheSeverityOfTheirConditions(t *testing.T) {
-	const path, pattern = "../assets/prometheus/rules.yml", `(?s)(- alert: (\w+)\n.*?\{severity: )(\w+)`
+	const pattern = `(?s)(- alert: (\w+)\n.*?\{severity: )(\w+)`
 	severities := map[string][]Severity{}
 	for _, info := range Codes() {
 		for _, alert := range info.Alerts {
@@ -116,12 +180,15 @@ func TestAlertsHaveTheSeverityOfTheirConditions(t *testing.T) {
 		}
 	}
 	var rules []string
-	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(readText(t, path), -1) {
+	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(readText(t, rulesPath), -1) {
 		head, allowed, severity := match[1], severities[match[2]], Severity(match[3])
 		if len(allowed) > 0 && !slices.Contains(allowed, severity) {
 			severity = allowed[0]
 		}
+		if severity == SeverityNote { // an early warning
+			severity = SeverityWarning
+		}
 		rules = append(rules, head+string(severity))
 	}
-	checkDerived(t, path, pattern, rules...)
+	checkDerived(t, rulesPath, pattern, rules...)
 }

@@ -9,7 +9,7 @@ import (
 	"pgha/internal/pg/sqladmin"
 )
 
-// Thresholds that status, doctor and the alert rules share.
+// Thresholds that status, doctor and the alert rules share. "go test ./api -update" writes them into the rules.
 const (
 	// WraparoundWarning and WraparoundCritical are ages of transaction or multixact IDs.
 	WraparoundWarning  = 1_000_000_000
@@ -22,6 +22,10 @@ const (
 	// DiskCritical and InodesCritical are the free percentages below which a file system is nearly full.
 	DiskCritical   = 5
 	InodesCritical = 2
+	// SlotWarning is the percentage of the data disk at which a slot's WAL is reported: half of the most that a slot may retain.
+	SlotWarning = 15
+	// EtcdSizeWarning is a percentage of etcd's quota.
+	EtcdSizeWarning = 80
 	// CertificateWarning is the remaining lifetime at which a certificate's renewal is long overdue.
 	CertificateWarning = pki.LeafLifetime / 6
 	// ArchiveMaxDelay is how long WAL may wait to be archived.
@@ -40,6 +44,11 @@ func IsDiskLow(free, size uint64) bool { return float64(free)*100 < float64(size
 
 // HasFewInodes reports whether a file system has nearly run out of inodes.
 func HasFewInodes(free, total uint64) bool { return free < total/100*InodesCritical }
+
+// RetainsMuchWAL reports whether a slot retains a large share of the data disk. A size of 0 means unknown.
+func RetainsMuchWAL(retained, diskSize uint64) bool {
+	return diskSize > 0 && retained >= diskSize/100*SlotWarning
+}
 
 // CountVoters returns the number of etcd voters, and how many of them can vote now.
 func CountVoters(members []MemberStatus) (voters, answering int) {

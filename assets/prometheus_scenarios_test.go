@@ -8,10 +8,7 @@ const healthySeries = `
 	pgha_cluster_health{node=each,state="healthy"} 1
 	pgha_cluster_health{node=each,state="degraded"} 0
 	pgha_cluster_health{node=each,state="no_leader"} 0
-	pgha_cluster_survives_node_loss{node=each} 1
 	pgha_cluster_paused{node=each} 0
-	pgha_cluster_synchronous{node=each} 1
-	pgha_cluster_promise_holds{node=each} 1
 	pgha_cluster_promise_weakened{node=each,commits="all"} 0
 	pgha_cluster_promise_weakened{node=each,commits="some"} 0
 	pgha_cluster_leader{node=each,member="n1"} 1
@@ -21,9 +18,6 @@ const healthySeries = `
 	pgha_member_up{node=each,member="witness"} 1
 	pgha_member_maintenance{node=each,member="n1"} 0
 	pgha_member_maintenance{node=each,member="n2"} 0
-	pgha_member_clock_offset_seconds{node=each,member="n1"} 0.01
-	pgha_member_clock_offset_seconds{node=each,member="n2"} -0.2
-	pgha_member_clock_offset_seconds{node=each,member="witness"} 0
 	pgha_gate_open{node=data} 1
 	pgha_gate_owner{node="n1"} 1
 	pgha_gate_owner{node="n2"} 0
@@ -39,26 +33,13 @@ const healthySeries = `
 	etcd_disk_wal_fsync_duration_seconds_bucket{node=each,le="0.064"} 500
 	etcd_disk_wal_fsync_duration_seconds_bucket{node=each,le="0.128"} 500
 	etcd_disk_wal_fsync_duration_seconds_bucket{node=each,le="+Inf"} 500
-	pgha_postgres_up{node=data} 1
-	pgha_postgres_scrape_ok{node=data} 1
 	pgha_postgres_role{node="n1",role="primary"} 1
 	pgha_postgres_role{node="n1",role="replica"} 0
 	pgha_postgres_role{node="n2",role="primary"} 0
 	pgha_postgres_role{node="n2",role="replica"} 1
-	pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} 0
-	pgha_postgres_lag_bytes{node="n2"} 0
-	pgha_postgres_replay_lag_bytes{node="n2"} 0
-	pgha_postgres_lag_seconds{node="n2"} 0
-	pgha_postgres_pending_restart{node=data} 0
 	pgha_postgres_clients_refused{node=data} 0
 	pgha_postgres_slot_retained_bytes{node="n1",slot="n2"} 0
-	pgha_postgres_connections{node=data,state="active"} 5
-	pgha_postgres_connections{node=data,state="idle"} 60
-	pgha_postgres_connections_max{node=data} 100
-	pgha_postgres_oldest_transaction_seconds{node=data} 2
-	pgha_postgres_wraparound_age{node=data} 2.1e8
 	pgha_postgres_wal_archive_failing{node=data} 0
-	pgha_postgres_checksum_failures_total{node=data} 0
 	pgha_disk_free_bytes{node=data,disk="data"} 60e9
 	pgha_disk_size_bytes{node=data,disk="data"} 100e9
 	pgha_disk_free_bytes{node=each,disk="state"} 10e9
@@ -70,11 +51,8 @@ const healthySeries = `
 	pgha_proxy_sessions_max{node=data,proxy="rw"} 2000
 	pgha_child_restarts_total{node=data,child="patroni"} 4
 	pgha_child_restarts_total{node=data,child="haproxy"} 0
-	pgha_restart_pending{node=each} 0
 	pgha_certificate_expiry_timestamp_seconds{node=each,certificate="node"} 5e6
 	pgha_certificate_expiry_timestamp_seconds{node=each,certificate="ca"} 3e8
-	pgha_firewall_in_sync{node=each} 1
-	pgha_firewall_pending_confirm{node=each} 0
 `
 
 // promtool's clock starts at 0, so the certificate expiry timestamps are small.
@@ -99,15 +77,14 @@ var scenarios = []scenario{
 		pgha_postgres_role{node="n2",role="replica"} 0`,
 		wantAlerts: map[string][]string{"15s": nil, "1m": {"PghaTwoPrimaries"}}},
 	{name: "the primary's gate shuts, and nobody takes over", changes: `
-		pgha_gate_open{node="n1"} 0`,
+		pgha_gate_open{node="n1"} 0
+		pgha_conditions{node=each,code="gate_shut",severity="critical",member="n1"} 1`,
 		wantAlerts: map[string][]string{"15s": nil, "1m": {"PghaGateShut node=n1 role=primary"}}},
 	{name: "an old primary behind its gate, and a new one", changes: `
 		pgha_gate_open{node="n1"} 0
 		pgha_gate_owner{node="n2"} 1
 		pgha_postgres_role{node="n2",role="primary"} 1
-		pgha_postgres_role{node="n2",role="replica"} 0
-		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} gone
-		pgha_postgres_standby_lag_bytes{node="n2",standby="n1"} 0`,
+		pgha_postgres_role{node="n2",role="replica"} 0`,
 		wantAlerts: map[string][]string{"15s": nil, "20m": nil}},
 	{name: "renewals of the gate come late", changes: `
 		pgha_gate_remaining_seconds{node="n1"} 0.7`,
@@ -120,13 +97,8 @@ var scenarios = []scenario{
 		pgha_conditions{node="n1",code="node_loss_uncovered",severity="warning",member="n1"} 1
 		pgha_member_up{node="n1",member="n2"} 0
 		pgha_member_up{node="witness",member="n2"} 0
-		pgha_cluster_promise_holds{node="n1"} 0
-		pgha_cluster_promise_holds{node="witness"} 0
-		pgha_cluster_survives_node_loss{node="n1"} 0
-		pgha_cluster_survives_node_loss{node="witness"} 0
 		pgha_etcd_quorum_margin{node="n1"} 0
-		pgha_etcd_quorum_margin{node="witness"} 0
-		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} gone`,
+		pgha_etcd_quorum_margin{node="witness"} 0`,
 		wantAlerts: map[string][]string{
 			"4m":  nil,
 			"6m":  {"PghaNodeDown member=n2 node=n2"},
@@ -134,17 +106,18 @@ var scenarios = []scenario{
 			"31m": {"PghaNodeDown member=n2 node=n2", "PghaNoReplica node=n1", "PghaEtcdQuorumMargin", "PghaNodeLossNotCovered"},
 		}},
 	{name: "the replica is lost while the witness is in maintenance", changes: `
-		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} gone
 		pgha_postgres_role{node="n2",role="replica"} gone
-		pgha_member_maintenance{node=each,member="witness"} 1`,
+		pgha_member_maintenance{node=each,member="witness"} 1
+		pgha_conditions{node=each,code="commits_at_risk",severity="critical",member=""} 1`,
 		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNoReplica node=n1"}}},
 	{name: "only a remote replica follows", changes: `
-		pgha_site_lag_seconds{node="n1",member="n2"} 1`,
+		pgha_site_lag_seconds{node="n1",member="n2"} 1
+		pgha_conditions{node=each,code="single_data_node",severity="warning",member=""} 1`,
 		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNoReplica node=n1"}}},
 	{name: "the replica was removed", changes: `
-		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} gone
 		pgha_postgres_role{node="n2",role="replica"} gone
-		pgha_cluster_leader{node=each,member="n2"} gone`,
+		pgha_cluster_leader{node=each,member="n2"} gone
+		pgha_conditions{node=each,code="single_data_node",severity="warning",member=""} 1`,
 		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNoReplica node=n1"}}},
 	{name: "the replica's host is off for maintenance", changes: `
 		n2 gone
@@ -155,33 +128,22 @@ var scenarios = []scenario{
 		pgha_member_up{node="witness",member="n2"} 0
 		pgha_conditions{node="n1",code="maintenance",severity="warning",member="n2"} 1
 		pgha_member_maintenance{node="n1",member="n2"} 1
-		pgha_member_maintenance{node="witness",member="n2"} 1
-		pgha_cluster_promise_holds{node="n1"} 0
-		pgha_cluster_promise_holds{node="witness"} 0
-		pgha_cluster_survives_node_loss{node="n1"} 0
-		pgha_cluster_survives_node_loss{node="witness"} 0
-		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} gone`,
+		pgha_member_maintenance{node="witness",member="n2"} 1`,
 		wantAlerts: map[string][]string{"11h": nil, "13h": {"PghaMaintenanceForLong member=n2 node=n2"}}},
-	{name: "the numbers of PostgreSQL cannot be read", changes: `
-		pgha_postgres_scrape_ok{node="n1"} 0
-		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} gone`,
-		wantAlerts: map[string][]string{"20m": nil}},
 	{name: "the replica streams and is not in sync", changes: `
-		pgha_cluster_promise_holds{node=each} 0
-		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} 5e9`,
+		pgha_conditions{node=each,code="commits_at_risk",severity="critical",member=""} 1
+		pgha_conditions{node=each,code="replica_not_in_sync",severity="warning",member="n2"} 1`,
 		wantAlerts: map[string][]string{"14m": nil, "16m": {"PghaPromiseBroken"}}},
 	{name: "synchronous_commit is off", changes: `
-		pgha_cluster_promise_holds{node=each} 0
 		pgha_cluster_promise_weakened{node=each,commits="all"} 1`,
 		wantAlerts: map[string][]string{"4m": nil, "20m": {"PghaSettingLosesCommits"}}},
 	{name: "a role does not wait", changes: `
-		pgha_cluster_promise_holds{node=each} 0
 		pgha_cluster_promise_weakened{node=each,commits="some"} 2`,
 		wantAlerts: map[string][]string{"59m": nil, "61m": {"PghaRoleLosesCommits"}}},
 	{name: "the witness was removed", changes: `
-		pgha_cluster_survives_node_loss{node=each} 0
 		pgha_etcd_quorum_margin{node=each} 0
-		pgha_etcd_voters{node=each} 1`,
+		pgha_etcd_voters{node=each} 1
+		pgha_conditions{node=each,code="no_witness",severity="warning",member=""} 1`,
 		wantAlerts: map[string][]string{"29m": nil, "31m": {"PghaNodeLossNotCovered"}}},
 	{name: "a failover", changes: `
 		pgha_failovers_total{node=each,kind="failover"} 4`,
@@ -192,7 +154,7 @@ var scenarios = []scenario{
 	{name: "paused", changes: `
 		pgha_cluster_paused{node=each} 1
 		pgha_conditions{node=each,code="failover_paused",severity="warning",member=""} 1
-		pgha_cluster_survives_node_loss{node=each} 0`,
+		pgha_conditions{node=each,code="node_loss_uncovered",severity="warning",member="n1"} 1`,
 		wantAlerts: map[string][]string{"56m": nil, "68m": {"PghaPausedForLong"}}},
 
 	{name: "a node is cut off from the others, not from Prometheus", changes: `
@@ -229,25 +191,25 @@ var scenarios = []scenario{
 		pgha_disk_free_bytes{node="n1",disk="data"} -8e7/min`,
 		wantAlerts: map[string][]string{"6h": nil, "9h": {"PghaDiskWillFill node=n1 disk=data"}}},
 	{name: "a clock is wrong", changes: `
-		pgha_member_clock_offset_seconds{node="n1",member="n2"} -4
-		pgha_member_clock_offset_seconds{node="witness",member="n2"} -4
-		pgha_member_clock_offset_seconds{node="n2",member="n1"} 4
-		pgha_member_clock_offset_seconds{node="n2",member="witness"} 4`,
+		pgha_conditions{node=each,code="clock_wrong",severity="critical",member="n2"} 1`,
+		wantAlerts: map[string][]string{"11m": {"PghaClockOffset member=n2 node=n2", "PghaCriticalCondition code=clock_wrong node=n2"}}},
+	{name: "a clock drifts", changes: `
+		pgha_conditions{node=each,code="clock_drift",severity="note",member="n2"} 1`,
 		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaClockOffset member=n2 node=n2"}}},
 	{name: "a certificate is not renewed", changes: `
 		pgha_certificate_expiry_timestamp_seconds{node="n2",certificate="node"} 1.2e6`,
 		wantAlerts: map[string][]string{"56m": nil, "68m": {"PghaCertificateExpires node=n2 certificate=node"}}},
 	{name: "the CA nears its end", changes: `
-		pgha_certificate_expiry_timestamp_seconds{node="n2",certificate="ca"} 3.1e7`,
+		pgha_conditions{node=each,code="ca_expiring",severity="note",member=""} 1`,
 		wantAlerts: map[string][]string{"56m": nil, "68m": {"PghaCAExpires"}}},
 	{name: "HAProxy does not start", changes: `
 		pgha_proxy_up{node="n2"} 0`,
 		wantAlerts: map[string][]string{"1m": nil, "3m": {"PghaProxyDown node=n2"}}},
 	{name: "the firewall was changed", changes: `
-		pgha_firewall_in_sync{node="witness"} 0`,
+		pgha_conditions{node=each,code="firewall",severity="warning",member="witness"} 1`,
 		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaFirewallDrift node=witness"}}},
 	{name: "a change of the firewall is not confirmed", changes: `
-		pgha_firewall_pending_confirm{node="n1"} 1`,
+		pgha_conditions{node=each,code="firewall_unconfirmed",severity="warning",member="n1"} 1`,
 		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaFirewallUnconfirmed node=n1"}}},
 	{name: "HAProxy was started again once", changes: `
 		pgha_child_restarts_total{node="n1",child="haproxy"} 1`,
@@ -256,8 +218,8 @@ var scenarios = []scenario{
 		pgha_child_restarts_total{node="n1",child="haproxy"} +1/min`,
 		wantAlerts: map[string][]string{"1m": nil, "10m": {"PghaChildRestarts node=n1 child=haproxy"}}},
 	{name: "packages were upgraded", changes: `
-		pgha_restart_pending{node="n1"} 2
-		pgha_postgres_pending_restart{node="n2"} 1`,
+		pgha_conditions{node=each,code="packages_pending",severity="note",member="n1"} 1
+		pgha_conditions{node=each,code="settings_pending",severity="note",member="n2"} 1`,
 		wantAlerts: map[string][]string{"23h": nil, "25h": {"PghaRestartPending node=n1", "PghaRestartPending node=n2"}}},
 
 	{name: "a slow disk", changes: `
@@ -274,52 +236,51 @@ var scenarios = []scenario{
 		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaEtcdNearQuota node=n1"}}},
 
 	{name: "PostgreSQL is stopped for maintenance", changes: `
-		pgha_postgres_up{node="n2"} 0
-		pgha_member_maintenance{node=each,member="n2"} 1`,
+		pgha_member_maintenance{node=each,member="n2"} 1
+		pgha_conditions{node=each,code="postgres_stopped",severity="critical",member="n2"} 1`,
 		wantAlerts: map[string][]string{"20m": nil}},
 	{name: "PostgreSQL is down", changes: `
-		pgha_postgres_up{node="n2"} 0`,
+		pgha_conditions{node=each,code="postgres_stopped",severity="critical",member="n2"} 1`,
 		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaPostgresDown node=n2"}}},
 	{name: "a rule refuses all clients", changes: `
 		pgha_conditions{node=each,code="hba",severity="warning",member="n1"} 1
 		pgha_postgres_clients_refused{node=data,rule="reject"} 1`,
 		wantAlerts: map[string][]string{"0s": nil, "2m": {"PghaClientsRefused rule=reject"}, "20m": {"PghaClientsRefused rule=reject"}}},
 	{name: "vacuum has failed for long", changes: `
-		pgha_postgres_wraparound_age{node="n1"} 1.2e9`,
+		pgha_conditions{node=each,code="wraparound",severity="warning",member="n1"} 1`,
 		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaWraparound node=n1"}}},
 	{name: "the primary is read-only", changes: `
 		pgha_postgres_writes_blocked{node="n1"} 1`,
 		wantAlerts: map[string][]string{"30s": nil, "2m": {"PghaWritesBlocked node=n1"}}},
+	{name: "strict mode blocks commits", changes: `
+		pgha_conditions{node=each,code="strict_writes_wait",severity="critical",member=""} 1
+		pgha_postgres_writes_blocked{node="n1"} 1`,
+		wantAlerts: map[string][]string{"6m": {"PghaWritesBlocked node=n1"}}},
 	{name: "wraparound is near", changes: `
-		pgha_postgres_wraparound_age{node="n1"} 1.9e9`,
+		pgha_conditions{node=each,code="wraparound",severity="critical",member="n1"} 1`,
 		wantAlerts: map[string][]string{"30s": nil, "20m": {"PghaWraparoundNear node=n1"}}},
 	{name: "a slot that nobody reads", changes: `
 		pgha_postgres_slot_retained_bytes{node="n1",slot="old"} 20e9
 		pgha_postgres_slot_retained_bytes{node="n1",slot="n2"} 10e9`,
 		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaSlotRetainsWal node=n1 slot=old"}}},
-	{name: "an idle primary", changes: `
-		pgha_postgres_lag_seconds{node="n2"} +60/min`,
-		wantAlerts: map[string][]string{"20m": nil}},
 	{name: "a remote replica lags", changes: `
-		pgha_site_lag_seconds{node="n1",member="r1"} 300`,
+		pgha_conditions{node=each,code="site_lagging",severity="warning",member="r1"} 1`,
 		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaSiteLags member=r1"}}},
 	{name: "the replica lags", changes: `
-		pgha_postgres_lag_seconds{node="n2"} 300
-		pgha_postgres_lag_bytes{node="n2"} 1e9`,
+		pgha_conditions{node=each,code="replica_lagging",severity="note",member="n2"} 1`,
 		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaReplicaLags node=n2"}}},
 	{name: "the replica has everything and does not replay it", changes: `
-		pgha_postgres_lag_seconds{node="n2"} 300
-		pgha_postgres_replay_lag_bytes{node="n2"} 1e9`,
+		pgha_conditions{node=each,code="replay_behind",severity="warning",member="n2"} 1`,
 		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaReplicaLags node=n2"}}},
 	{name: "a replica cannot stream, another does", changes: `
-		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} gone
-		pgha_postgres_standby_lag_bytes{node="n1",standby="n3"} 0`,
+		pgha_conditions{node=each,code="replica_not_streaming",severity="warning",member="n2"} 1`,
 		wantAlerts: map[string][]string{"4m": nil, "20m": {"PghaReplicaNotStreaming node=n2 role=replica"}}},
 	{name: "connections run out", changes: `
-		pgha_postgres_connections{node="n1",state="idle"} 85`,
+		pgha_conditions{node=each,code="connections_high",severity="warning",member="n1"} 1`,
 		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaConnectionsNearLimit node=n1"}}},
-	{name: "long transactions, one of them a report on the replica", changes: `
-		pgha_postgres_oldest_transaction_seconds{node=data} 4000`,
+	{name: "long transactions, one of them acknowledged", changes: `
+		pgha_conditions{node=each,code="vacuum_held_back",severity="warning",member="n1"} 1
+		pgha_conditions{node=each,code="vacuum_held_back",severity="note",member="n2"} 1`,
 		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaLongTransaction node=n1"}}},
 	{name: "the archive is full", changes: `
 		pgha_postgres_wal_archive_failing{node="n1"} 1`,
@@ -328,17 +289,18 @@ var scenarios = []scenario{
 		pgha_postgres_wal_archive_failing{node="n2"} 1`,
 		wantAlerts: map[string][]string{"1h": nil}},
 	{name: "no backup since yesterday", changes: `
-		pgha_backup_last_success_timestamp_seconds{node="n1"} -1.4e5`,
+		pgha_conditions{node=each,code="backup_overdue",severity="warning",member=""} 1`,
 		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaBackupOld "}}},
 	{name: "WAL that cannot be stored fills the disk", changes: `
-		pgha_backup_disk_lasts_seconds{node="n1"} 7200`,
+		pgha_conditions{node=each,code="archiving_fills_disk",severity="critical",member=""} 1`,
 		wantAlerts: map[string][]string{"1m": nil, "3m": {"PghaBackupDiskFills "}}},
 	{name: "WAL is missing in the store", changes: `
-		pgha_backup_wal_gaps{node="n1"} 1`,
+		pgha_conditions{node=each,code="wal_gap",severity="warning",member=""} 1`,
 		wantAlerts: map[string][]string{"14m": nil, "16m": {"PghaBackupGap "}}},
 	{name: "WAL does not reach the store", changes: `
 		pgha_postgres_wal_archive_failing{node="n1"} 1
-		pgha_backup_wal_waiting_seconds{node="n1"} 700`,
+		pgha_backup_wal_waiting_seconds{node="n1"} 700
+		pgha_conditions{node=each,code="archiving_late",severity="warning",member=""} 1`,
 		wantAlerts: map[string][]string{"30s": nil, "20m": {"PghaArchiveBehind "}}},
 	{name: "the store is away", changes: `
 		pgha_backup_store_up{node="n1"} 0`,
@@ -350,17 +312,13 @@ var scenarios = []scenario{
 		pgha_backup_key_expiry_timestamp_seconds{node="n1"} 2.6e6`,
 		wantAlerts: map[string][]string{"20m": nil}},
 	{name: "a backup cannot be restored", changes: `
-		pgha_backup_check_ok{node="n1"} 0`,
+		pgha_conditions{node=each,code="restore_check_failed",severity="warning",member=""} 1`,
 		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaRestoreCheckFailed "}}},
 	{name: "no restore was tried for weeks", changes: `
 		pgha_backup_check_last_success_timestamp_seconds{node="n1"} -1.3e6`,
 		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaRestoreCheckOld "}}},
-	{name: "a repaired page", changes: `
-		pgha_postgres_checksum_failures_total{node="n2"} 1`,
-		wantAlerts: map[string][]string{"4m": nil}},
 	{name: "a damaged page", changes: `
-		pgha_conditions{node="n1",code="checksum_failures",severity="critical",member="n2"} 1
-		pgha_postgres_checksum_failures_total{node="n2"} 1`,
+		pgha_conditions{node="n1",code="checksum_failures",severity="critical",member="n2"} 1`,
 		wantAlerts: map[string][]string{"4m": {"PghaChecksumFailure node=n2"}, "2h": {"PghaChecksumFailure node=n2"}}},
 
 	{name: "a proxy is cut off from the primary", changes: `

@@ -77,6 +77,7 @@ type promTest struct {
 type promFile struct {
 	RuleFiles []string   `yaml:"rule_files"`
 	Interval  string     `yaml:"evaluation_interval"`
+	Order     []string   `yaml:"group_eval_order"`
 	Tests     []promTest `yaml:"tests"`
 }
 
@@ -92,6 +93,10 @@ func TestRulesFire(t *testing.T) {
 	byName := map[string]rule{}
 	for _, r := range loadRules(t) {
 		byName[r.Alert] = r
+	}
+	var groups []string // promtool's default order is random, which would delay some alerts by one interval
+	for _, match := range regexp.MustCompile(`- name: (.*)`).FindAllStringSubmatch(string(PrometheusRules), -1) {
+		groups = append(groups, match[1])
 	}
 	files := map[time.Duration]*promFile{}
 	fired := map[string]bool{}
@@ -132,7 +137,7 @@ func TestRulesFire(t *testing.T) {
 			test.Exprs = append(test.Exprs, e)
 		}
 		if files[interval] == nil {
-			files[interval] = &promFile{RuleFiles: []string{"rules.yml"}, Interval: interval.String()}
+			files[interval] = &promFile{RuleFiles: []string{"rules.yml"}, Interval: interval.String(), Order: groups}
 		}
 		files[interval].Tests = append(files[interval].Tests, test)
 	}

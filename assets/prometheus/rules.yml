@@ -14,7 +14,25 @@
 # "pgha_gate_open * pgha_gate_owner == 1" is the node that clients can write on:
 # it holds the write lease and is not fenced.
 
+# pgha judges each fact once, as a condition of "pgha status". An alert that selects pgha:conditions:active only adds a delay.
+# The others report silence, a trend, or a detail that a condition's labels lack; a threshold that pgha has too is generated.
+
 groups:
+  - name: pgha-verdicts
+    rules:
+      # Every node exports the conditions of the whole cluster. This has each once, with the affected node in the label node.
+      # It omits the view of a node that most others cannot reach, and what is expected of a node in maintenance (a generated list).
+      - record: pgha:conditions:active
+        expr: |
+          label_replace(
+            max by (cluster, member, code, severity) (
+              pgha_conditions
+              unless on (cluster, node) label_replace(avg by (cluster, member) (pgha_member_up) < 0.5, "node", "$1", "member", "(.+)")
+              unless (pgha_conditions{code=~"member_unreachable|postgres_stopped|replica_not_streaming|replica_not_in_sync|site_lagging|etcd_link_down|voters_pending|failover_paused|inspection_pending|mixed_versions|restore_running|major_upgrade|replay_behind|server_files_replaced"} and on (cluster, member) pgha_member_maintenance == 1)
+            ),
+            "node", "$1", "member", "(.*)"
+          )
+
   - name: pgha-cluster
     rules:
       # A failover or switchover takes seconds. After 30 s, automatic recovery is unlikely.
@@ -52,12 +70,9 @@ groups:
           runbook: docs/status.md#fencing-and-the-write-lease
 
       - alert: PghaGateShut
-        expr: |
-          pgha_postgres_role{role="primary"} == 1
-          and on (cluster, node) pgha_gate_open == 0
-          unless on (cluster) (pgha_gate_open * pgha_gate_owner == 1)
+        expr: max by (cluster, node) (pgha:conditions:active{code="gate_shut",node!=""})
         for: 30s
-        labels: {severity: critical}
+        labels: {severity: critical, role: primary}
         annotations:
           summary: "{{ $labels.cluster }}: the primary {{ $labels.node }} is fenced"
           description: >-
@@ -90,12 +105,9 @@ groups:
       # replicas are in maintenance, but not by maintenance of another node.
       - alert: PghaNoReplica
         expr: |
-          pgha_gate_open * pgha_gate_owner == 1
-          and on (cluster, node) pgha_postgres_scrape_ok == 1
-          unless on (cluster, node) (
-            label_replace(pgha_postgres_standby_lag_bytes, "member", "$1", "standby", "(.*)")
-            unless on (cluster, member) pgha_site_lag_seconds
-          )
+          max by (cluster, node) (label_replace(max by (cluster, member) (pgha_cluster_leader) == 1, "node", "$1", "member", "(.+)"))
+          and on (cluster) pgha:conditions:active{code=~"commits_at_risk|single_data_node"}
+          unless on (cluster) pgha:conditions:active{code="replica_not_in_sync"}
           unless on (cluster) (
             (pgha_cluster_leader == 0 and on (cluster, member) pgha_member_maintenance == 1)
             unless on (cluster) (pgha_cluster_leader == 0 unless on (cluster, member) (pgha_member_maintenance == 1 or pgha_site_lag_seconds))
@@ -113,12 +125,7 @@ groups:
 
       # A returning replica needs time to catch up.
       - alert: PghaPromiseBroken
-        expr: |
-          max by (cluster) (pgha_cluster_synchronous) == 1
-          and on (cluster) max by (cluster) (pgha_cluster_promise_holds) == 0
-          and on (cluster) pgha_postgres_standby_lag_bytes
-          and on (cluster) (pgha_cluster_leader == 0 unless on (cluster, member) pgha_member_maintenance == 1)
-          unless on (cluster) pgha_cluster_promise_weakened > 0
+        expr: max by (cluster) (pgha:conditions:active{code="replica_not_in_sync"})
         for: 15m
         labels: {severity: critical}
         annotations:
@@ -161,7 +168,7 @@ groups:
       # precedence.
       - alert: PghaNodeLossNotCovered
         expr: |
-          max by (cluster) (pgha_cluster_survives_node_loss) == 0
+          max by (cluster) (pgha:conditions:active{code=~"node_loss_uncovered|no_witness|voters_pending"})
           unless on (cluster) pgha_member_maintenance == 1
           unless on (cluster) pgha_cluster_paused == 1
         for: 30m
@@ -187,7 +194,7 @@ groups:
 
       # Long enough for planned work, short enough not to be forgotten over night.
       - alert: PghaPausedForLong
-        expr: max by (cluster) (pgha_cluster_paused) == 1
+        expr: max by (cluster) (pgha:conditions:active{code="failover_paused"})
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -198,15 +205,15 @@ groups:
           runbook: docs/runbooks/switchover.md#pause-automatic-failover
 
       - alert: PghaMaintenanceForLong
-        expr: max by (cluster, member) (pgha_member_maintenance) == 1
+        expr: max by (cluster, node) (pgha:conditions:active{code="maintenance"})
         for: 12h
-        labels: {severity: warning, node: "{{ $labels.member }}"}
+        labels: {severity: warning, member: "{{ $labels.node }}"}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.member }} has been in maintenance for more than 12 hours"
+          summary: "{{ $labels.cluster }}: {{ $labels.node }} has been in maintenance for more than 12 hours"
           description: >-
             A node in maintenance is not promoted, and commits do not wait for it. Alerts about a missing replica are suppressed meanwhile.
           data: "Yes, with two data nodes: every commit is on the primary alone until the node is back in sync."
-          action: "When the work is done: `pgha maintenance leave {{ $labels.member }}`."
+          action: "When the work is done: `pgha maintenance leave {{ $labels.node }}`."
           runbook: docs/runbooks/maintenance.md
 
   - name: pgha-nodes
@@ -306,17 +313,16 @@ groups:
             Check in the dashboard what is growing: WAL (a slot or failing archiving), temporary files or the databases. Enlarge the disk.
           runbook: docs/monitoring.md#the-dashboard
 
-      # Joining requires an offset within 5 s. The median over all nodes singles out the wrong
-      # clock.
+      # A wrong clock is also a critical condition.
       - alert: PghaClockOffset
-        expr: quantile by (cluster, member) (0.5, abs(pgha_member_clock_offset_seconds)) > 2
+        expr: max by (cluster, node) (pgha:conditions:active{code=~"clock_drift|clock_wrong|clock_disputed"})
         for: 10m
-        labels: {severity: warning, node: "{{ $labels.member }}"}
+        labels: {severity: warning, member: "{{ $labels.node }}"}
         annotations:
-          summary: "{{ $labels.cluster }}: the clock of {{ $labels.member }} is {{ $value | humanizeDuration }} off"
+          summary: "{{ $labels.cluster }}: the clock of {{ $labels.node }} differs from the others"
           description: "Fencing does not depend on the wall clock, but backups, restores, certificates and join tokens do."
           data: "No."
-          action: "On {{ $labels.member }}: `timedatectl`. Install chrony if no time service runs."
+          action: "On {{ $labels.node }}: `timedatectl`. Install chrony if no time service runs."
           runbook: docs/failures.md#clocks
 
       # Certificates are valid for 90 days and are renewed with 30 left.
@@ -333,11 +339,11 @@ groups:
 
       # Certificates expire with their CA, so no other alert fires early enough.
       - alert: PghaCAExpires
-        expr: min by (cluster) (pgha_certificate_expiry_timestamp_seconds{certificate="ca"} - time()) < 365 * 86400
+        expr: max by (cluster) (pgha:conditions:active{code="ca_expiring"})
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: the CA certificate expires in {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.cluster }}: the CA certificate expires within a year"
           description: "Once the CA expires, the nodes reject each other, clients reject the nodes, and the CA can no longer be rotated."
           data: "No."
           action: "Run `pgha rotate ca`. Its three steps do not interrupt sessions."
@@ -345,13 +351,13 @@ groups:
 
       # pgha restores its table immediately, so drift persists only if that fails.
       - alert: PghaFirewallDrift
-        expr: pgha_firewall_in_sync == 0
+        expr: max by (cluster, node) (pgha:conditions:active{code=~"firewall|firewall_drift"})
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: the firewall of {{ $labels.node }} differs from the expected rules"
           description: >-
-            The kernel does not have pgha's rules, and pgha cannot reapply them. The node's ports may be open to all addresses, or closed to
+            pgha cannot apply its rules, or another program keeps changing them. The node's ports may be open to all addresses, or closed to
             the other nodes.
           data: "No. Fencing uses a separate nftables table."
           action: >-
@@ -361,7 +367,7 @@ groups:
 
       # A trial lasts 60 s unless it was given longer, an hour at most.
       - alert: PghaFirewallUnconfirmed
-        expr: pgha_firewall_pending_confirm == 1
+        expr: max by (cluster, node) (pgha:conditions:active{code="firewall_unconfirmed"})
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -385,7 +391,7 @@ groups:
           runbook: docs/troubleshooting.md#the-daemon
 
       - alert: PghaRestartPending
-        expr: pgha_restart_pending > 0 or pgha_postgres_pending_restart == 1
+        expr: max by (cluster, node) (pgha:conditions:active{code=~"packages_pending|settings_pending"})
         for: 24h
         labels: {severity: warning}
         annotations:
@@ -461,9 +467,7 @@ groups:
     rules:
       # The initial clone of a large database can legitimately take longer.
       - alert: PghaPostgresDown
-        expr: |
-          pgha_postgres_up == 0
-          unless on (cluster, node) label_replace(max by (cluster, member) (pgha_member_maintenance) == 1, "node", "$1", "member", "(.+)")
+        expr: max by (cluster, node) (pgha:conditions:active{code="postgres_stopped"})
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -500,14 +504,12 @@ groups:
           action: "`pgha status` names the cause and the remedy."
           runbook: docs/status.md#when-clients-cannot-commit
 
-      # Forced vacuums begin at 200 million. At a billion they have long been failing and half the
-      # XID range remains; at 1.6 billion, days or hours remain.
       - alert: PghaWraparound
-        expr: pgha_postgres_wraparound_age > 1e9 <= 1.6e9
+        expr: max by (cluster, node) (pgha:conditions:active{code="wraparound",severity="warning"})
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: vacuum on {{ $labels.node }} is {{ $value | humanize }} transactions behind"
+          summary: "{{ $labels.cluster }}: vacuum on {{ $labels.node }} is far behind"
           description: >-
             Vacuum is unable to freeze old rows. At 2.1 billion (2.1G), PostgreSQL refuses all writes to prevent transaction ID wraparound.
           data: "No."
@@ -518,12 +520,12 @@ groups:
             oldest database.
           runbook: docs/monitoring.md#transaction-id-wraparound
       - alert: PghaWraparoundNear
-        expr: pgha_postgres_wraparound_age > 1.6e9
+        expr: max by (cluster, node) (pgha:conditions:active{code="wraparound",severity="critical"})
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: PostgreSQL on {{ $labels.node }} is about to refuse writes"
-          description: "Vacuum is {{ $value | humanize }} transactions behind. At 2.1 billion PostgreSQL refuses all writes until it has been vacuumed."
+          description: "At a transaction ID age of 2.1 billion, PostgreSQL refuses all writes until it has been vacuumed."
           data: "No, but writes stop until all databases are vacuumed."
           action: >-
             Find what blocks vacuum:
@@ -552,13 +554,12 @@ groups:
             see `pgha member list`.
           runbook: docs/logical-replication.md#replication-slots-after-failover-and-restore
 
-      # Lag in seconds also grows on an idle primary, so lag in bytes is required too.
       - alert: PghaReplicaLags
-        expr: pgha_postgres_lag_seconds > 60 and (pgha_postgres_lag_bytes + pgha_postgres_replay_lag_bytes) > 16e6
+        expr: max by (cluster, node) (pgha:conditions:active{code=~"replay_stalled|replay_behind|replica_lagging"})
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.node }} is {{ $value | humanizeDuration }} behind the primary"
+          summary: "{{ $labels.cluster }}: {{ $labels.node }} lags behind the primary"
           description: >-
             Clients on port 5433 read stale data, and a failover takes longer, because the replica must first replay the remaining WAL.
           data: "No, with synchronous replication. With --async, a failover loses the commits that the replica lacks."
@@ -569,23 +570,20 @@ groups:
           runbook: docs/monitoring.md#the-dashboard
 
       - alert: PghaSiteLags
-        expr: min by (cluster, member) (pgha_site_lag_seconds) > 60
+        expr: max by (cluster, member) (pgha:conditions:active{code="site_lagging"})
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: the remote replica {{ $labels.member }} is {{ $value | humanizeDuration }} behind"
+          summary: "{{ $labels.cluster }}: the remote replica {{ $labels.member }} lags behind"
           description: "The replica is down, or the link between the sites is cut or too slow."
-          data: "Yes, if the active site is lost: the commits of that period."
+          data: "Yes, if the active site is lost: the commits that the replica lacks."
           action: "Check the link, and run `pgha doctor` on {{ $labels.member }}."
           runbook: docs/status.md#sites
 
       - alert: PghaReplicaNotStreaming
-        expr: |
-          pgha_postgres_role{role="replica"} == 1
-          unless on (cluster, node) label_replace(pgha_postgres_standby_lag_bytes, "node", "$1", "standby", "(.+)")
-          and on (cluster) (pgha_gate_owner == 1 and on (cluster, node) pgha_postgres_scrape_ok == 1)
+        expr: max by (cluster, node) (pgha:conditions:active{code=~"replica_not_streaming|replica_diverged"})
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: warning, role: replica}
         annotations:
           summary: "{{ $labels.cluster }}: the replica {{ $labels.node }} is not streaming from the primary"
           description: "The replica is running but not connected to the primary, so it serves increasingly stale data."
@@ -595,12 +593,13 @@ groups:
             timeline: `pgha reinit {{ $labels.node }}`.
           runbook: docs/runbooks/reinit.md
 
+      # An acknowledged finding is a note.
       - alert: PghaConnectionsNearLimit
-        expr: sum by (cluster, node) (pgha_postgres_connections) > 0.85 * sum by (cluster, node) (pgha_postgres_connections_max)
+        expr: max by (cluster, node) (pgha:conditions:active{code="connections_high",severity!="note"})
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $value }} connections on {{ $labels.node }}, more than 85 % of the limit"
+          summary: "{{ $labels.cluster }}: the connections on {{ $labels.node }} are near their limit"
           description: "At the limit, new clients are refused."
           data: "No."
           action: >-
@@ -608,22 +607,16 @@ groups:
             user. Use a connection pool, or `pgha config set postgresql.max_connections=N`, which needs a restart.
           runbook: docs/runbooks/settings.md
 
-      # A long transaction holds its locks and blocks vacuum from removing rows in every table.
       - alert: PghaLongTransaction
-        expr: |
-          pgha_postgres_oldest_transaction_seconds > 3600
-          and on (cluster, node) pgha_postgres_role{role="primary"} == 1
+        expr: max by (cluster, node) (pgha:conditions:active{code="vacuum_held_back",severity!="note"})
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: a transaction on {{ $labels.node }} has been open for {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.cluster }}: a long transaction, a slot or a temporary table on {{ $labels.node }} holds back vacuum"
           description: >-
             Tables bloat, because vacuum cannot remove rows that the transaction can still see. The transaction may also hold locks.
           data: "No."
-          action: >-
-            Find the session with
-            `pgha psql -c "SELECT pid, usename, state, now() - xact_start, query FROM pg_stat_activity ORDER BY xact_start LIMIT 5"`;
-            it may be a dump. `pgha top --terminate PID` says what is lost, and asks first.
+          action: "`pgha status` names the holder and the remedy. Check with its owner first, because a session may be a dump."
           runbook: docs/monitoring.md#the-dashboard
 
       # A single failure is retried immediately. A replica retains its last failure as primary.
@@ -644,13 +637,12 @@ groups:
           action: "`pgha logs postgres` on {{ $labels.node }} has the output of archive_command."
           runbook: docs/runbooks/settings.md
 
-      # The primary archives each minute.
       - alert: PghaArchiveBehind
-        expr: max by (cluster) (pgha_backup_wal_waiting_seconds) > 600
+        expr: max by (cluster) (pgha:conditions:active{code="archiving_late"})
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: WAL has not reached the backup repository for {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.cluster }}: WAL does not reach the backup repository"
           description: "Unarchived WAL accumulates on the primary's disk. At 85 % disk usage, pgha deletes it to keep the database running."
           data: "Backups are at risk: if both data nodes are lost now, so are all unarchived commits."
           action: "`pgha backup` shows whether the repository is reachable; `pgha logs postgres` on the primary shows pgBackRest's errors."
@@ -680,26 +672,23 @@ groups:
           action: "Create a new token, then run `pgha backup on STORE --key-file FILE` with the same repository."
           runbook: docs/backups.md#check-the-backups
 
-      # Backups run daily and may take two hours.
       - alert: PghaBackupOld
-        expr: |
-          abs(time() - max by (cluster) (pgha_backup_last_success_timestamp_seconds)) > 26 * 3600
-          unless max by (cluster) (pgha_backup_overdue) == 0
+        expr: max by (cluster) (pgha:conditions:active{code="backup_overdue"})
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: the last backup is {{ $value | humanizeDuration }} old"
+          summary: "{{ $labels.cluster }}: the next backup is overdue"
           description: "The older the last backup, the longer a restore takes, because it must replay all later WAL."
           data: "No, as long as WAL archiving works."
           action: "`pgha backup` shows why the last backup failed; `pgha backup now` starts a new one."
           runbook: docs/backups.md#check-the-backups
 
       - alert: PghaBackupDiskFills
-        expr: min by (cluster) (pgha_backup_disk_lasts_seconds) >= 0
+        expr: max by (cluster) (pgha:conditions:active{code="archiving_fills_disk"})
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: unarchived WAL is filling the disk, and will be deleted in {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.cluster }}: unarchived WAL is filling the disk, and will be deleted"
           description: >-
             The backup repository is unreachable, and the disk is more than 70 % full. At 85 %, pgha deletes unarchived WAL to keep the
             database running.
@@ -711,7 +700,7 @@ groups:
 
       # A gap is reported only after two checks.
       - alert: PghaBackupGap
-        expr: max by (cluster) (pgha_backup_wal_gaps) > 0
+        expr: max by (cluster) (pgha:conditions:active{code="wal_gap"})
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -723,7 +712,7 @@ groups:
 
       # The check is retried automatically after a day.
       - alert: PghaRestoreCheckFailed
-        expr: min by (cluster) (pgha_backup_check_ok) == 0
+        expr: max by (cluster) (pgha:conditions:active{code="restore_check_failed"})
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -746,14 +735,11 @@ groups:
           action: "`pgha backup check --now` shows what prevents the check."
           runbook: docs/runbooks/point-in-time-recovery.md#the-restore-check
 
-      # PostgreSQL keeps its count after a repair, whereas the condition ends.
       - alert: PghaChecksumFailure
-        expr: >-
-          pgha_postgres_checksum_failures_total > 0
-          and on (cluster, node) label_replace(pgha_conditions{code="checksum_failures"}, "node", "$1", "member", "(.*)")
+        expr: max by (cluster, node) (pgha:conditions:active{code="checksum_failures"})
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: PostgreSQL on {{ $labels.node }} has read {{ $value }} damaged pages"
+          summary: "{{ $labels.cluster }}: PostgreSQL on {{ $labels.node }} has read damaged pages"
           description: "The disk, its controller or memory has corrupted data. Queries that read these pages fail."
           data: "Yes, on this node. The other data node has its own copy, which is probably intact."
           action: >-
@@ -801,98 +787,30 @@ groups:
   # The two general alerts report each condition of "pgha status" that no alert above reports.
   - name: pgha-conditions
     rules:
-      # Every node exports the conditions of the whole cluster. This has each once, with the affected node in the label node.
-      # The view of a node that most others cannot reach is left out: to that node, all others are down.
-      - record: pgha:conditions:active
-        expr: |
-          max without (member) (label_replace(
-            max by (cluster, member, code, severity) (
-              pgha_conditions{severity!="note"}
-              unless on (cluster, node) label_replace(avg by (cluster, member) (pgha_member_up) < 0.5, "node", "$1", "member", "(.+)")
-            ),
-            "node", "$1", "member", "(.*)"
-          ))
-
-      # The codes for which a specific alert is pending or firing. A case that the specific alert misses is not covered.
-      # Maintenance covers what is expected of a stopped node. The list is generated from the table of condition codes.
-      - record: pgha:conditions:covered
-        expr: |
-          max by (cluster, node, code) (
-            label_replace(ALERTS{alertname=~"PghaEtcdNoLeader|PghaNoPrimary"}, "code", "state_unknown", "", "")
-            or label_replace(ALERTS{alertname=~"PghaEtcdNoLeader|PghaNoPrimary"}, "code", "etcd_partitioned", "", "")
-            or label_replace(ALERTS{alertname=~"PghaEtcdNoLeader|PghaNoPrimary"}, "code", "etcd_election", "", "")
-            or label_replace(ALERTS{alertname=~"PghaEtcdNoLeader|PghaNoPrimary"}, "code", "quorum_lost", "", "")
-            or label_replace(ALERTS{alertname=~"PghaNoPrimary"}, "code", "no_primary", "", "")
-            or label_replace(ALERTS{alertname=~"PghaNoPrimary"}, "code", "primary_unreachable", "", "")
-            or label_replace(ALERTS{alertname=~"PghaGateShut|PghaNoPrimary"}, "code", "gate_shut", "", "")
-            or label_replace(ALERTS{alertname=~"PghaWritesBlocked|PghaNoPrimary"}, "code", "strict_writes_wait", "", "")
-            or label_replace(ALERTS{alertname=~"PghaNoReplica|PghaPromiseBroken|PghaNoPrimary"}, "code", "commits_at_risk", "", "")
-            or label_replace(max by (cluster) (ALERTS{alertname="PghaMaintenanceForLong"}), "code", "commits_at_risk", "", "")
-            or label_replace(ALERTS{alertname=~"PghaNoPrimary"}, "code", "commits_missing", "", "")
-            or label_replace(ALERTS{alertname=~"PghaNodeLossNotCovered|PghaPausedForLong"}, "code", "node_loss_uncovered", "", "")
-            or label_replace(max by (cluster) (ALERTS{alertname="PghaMaintenanceForLong"}), "code", "node_loss_uncovered", "", "")
-            or label_replace(ALERTS{alertname=~"PghaNodeDown|PghaMaintenanceForLong"}, "code", "member_unreachable", "", "")
-            or label_replace(ALERTS{alertname=~"PghaNodeDown"}, "code", "address_lost", "", "")
-            or label_replace(ALERTS{alertname=~"PghaPostgresDown|PghaMaintenanceForLong"}, "code", "postgres_stopped", "", "")
-            or label_replace(ALERTS{alertname=~"PghaPostgresDown"}, "code", "data_missing", "", "")
-            or label_replace(ALERTS{alertname=~"PghaPostgresDown"}, "code", "disk_unmounted", "", "")
-            or label_replace(ALERTS{alertname=~"PghaReplicaNotStreaming|PghaPostgresDown"}, "code", "replica_diverged", "", "")
-            or label_replace(ALERTS{alertname=~"PghaReplicaNotStreaming|PghaMaintenanceForLong"}, "code", "replica_not_streaming", "", "")
-            or label_replace(ALERTS{alertname=~"PghaPromiseBroken|PghaMaintenanceForLong"}, "code", "replica_not_in_sync", "", "")
-            or label_replace(ALERTS{alertname=~"PghaSiteLags|PghaMaintenanceForLong"}, "code", "site_lagging", "", "")
-            or label_replace(ALERTS{alertname=~"PghaMaintenanceForLong"}, "code", "etcd_link_down", "", "")
-            or label_replace(ALERTS{alertname=~"PghaNoReplica|PghaNodeLossNotCovered"}, "code", "single_data_node", "", "")
-            or label_replace(ALERTS{alertname=~"PghaNodeLossNotCovered"}, "code", "no_witness", "", "")
-            or label_replace(ALERTS{alertname=~"PghaNodeLossNotCovered|PghaMaintenanceForLong"}, "code", "voters_pending", "", "")
-            or label_replace(ALERTS{alertname=~"PghaNodeLossNotCovered"}, "code", "even_voters", "", "")
-            or label_replace(ALERTS{alertname=~"PghaPausedForLong|PghaMaintenanceForLong"}, "code", "failover_paused", "", "")
-            or label_replace(ALERTS{alertname=~"PghaMaintenanceForLong"}, "code", "maintenance", "", "")
-            or label_replace(ALERTS{alertname=~"PghaMaintenanceForLong"}, "code", "inspection_pending", "", "")
-            or label_replace(ALERTS{alertname=~"PghaMaintenanceForLong"}, "code", "mixed_versions", "", "")
-            or label_replace(ALERTS{alertname=~"PghaNoPrimary|PghaMaintenanceForLong"}, "code", "restore_running", "", "")
-            or label_replace(ALERTS{alertname=~"PghaNoPrimary|PghaMaintenanceForLong"}, "code", "major_upgrade", "", "")
-            or label_replace(ALERTS{alertname=~"PghaCAExpires"}, "code", "ca_expiring", "", "")
-            or label_replace(ALERTS{alertname=~"PghaArchiveBehind"}, "code", "archiving_late", "", "")
-            or label_replace(ALERTS{alertname=~"PghaBackupDiskFills"}, "code", "archiving_fills_disk", "", "")
-            or label_replace(ALERTS{alertname=~"PghaBackupGap"}, "code", "wal_gap", "", "")
-            or label_replace(ALERTS{alertname=~"PghaBackupOld"}, "code", "backup_overdue", "", "")
-            or label_replace(ALERTS{alertname=~"PghaRestoreCheckFailed"}, "code", "restore_check_failed", "", "")
-            or label_replace(ALERTS{alertname=~"PghaDiskFull|PghaDiskWillFill"}, "code", "disk_filling", "", "")
-            or label_replace(ALERTS{alertname=~"PghaDiskFull"}, "code", "disk_low", "", "")
-            or label_replace(ALERTS{alertname=~"PghaWritesBlocked"}, "code", "inodes_low", "", "")
-            or label_replace(ALERTS{alertname=~"PghaCertificateExpires"}, "code", "certificate_expiring", "", "")
-            or label_replace(ALERTS{alertname=~"PghaFirewallUnconfirmed"}, "code", "firewall_unconfirmed", "", "")
-            or label_replace(ALERTS{alertname=~"PghaChildRestarts|PghaProxyDown"}, "code", "process_failing", "", "")
-            or label_replace(ALERTS{alertname=~"PghaProxyDown"}, "code", "process_start", "", "")
-            or label_replace(ALERTS{alertname=~"PghaSettingLosesCommits|PghaRoleLosesCommits"}, "code", "unsafe_setting", "", "")
-            or label_replace(ALERTS{alertname=~"PghaWritesBlocked"}, "code", "read_only", "", "")
-            or label_replace(ALERTS{alertname=~"PghaWritesBlocked"}, "code", "commit_wait", "", "")
-            or label_replace(ALERTS{alertname=~"PghaReplicaLags"}, "code", "replay_stalled", "", "")
-            or label_replace(ALERTS{alertname=~"PghaReplicaLags|PghaMaintenanceForLong"}, "code", "replay_behind", "", "")
-            or label_replace(ALERTS{alertname=~"PghaWraparound|PghaWraparoundNear"}, "code", "wraparound", "", "")
-            or label_replace(ALERTS{alertname=~"PghaWritesBlocked"}, "code", "connections_exhausted", "", "")
-            or label_replace(ALERTS{alertname=~"PghaChecksumFailure"}, "code", "checksum_failures", "", "")
-            or label_replace(ALERTS{alertname=~"PghaMaintenanceForLong"}, "code", "server_files_replaced", "", "")
-            or label_replace(ALERTS{alertname=~"PghaEtcdNearQuota"}, "code", "etcd_space", "", "")
-            or label_replace(ALERTS{alertname=~"PghaEtcdNoLeader"}, "code", "quorum_wait", "", "")
-            or label_replace(ALERTS{alertname=~"PghaEtcdNoLeader"}, "code", "cluster_state", "", "")
-            or label_replace(ALERTS{alertname=~"PghaDiskFull"}, "code", "primary_disk", "", "")
-            or label_replace(ALERTS{alertname=~"PghaDiskFull"}, "code", "disk_full", "", "")
-            or label_replace(ALERTS{alertname=~"PghaClientsRefused"}, "code", "hba", "", "")
-            or label_replace(ALERTS{alertname=~"PghaEtcdNoLeader"}, "code", "patroni_held", "", "")
-            or label_replace(ALERTS{alertname=~"PghaProxyNoPrimary"}, "code", "haproxy_routing", "", "")
-            or label_replace(ALERTS{alertname=~"PghaFirewallDrift"}, "code", "firewall", "", "")
-            or label_replace(ALERTS{alertname=~"PghaFirewallDrift"}, "code", "firewall_drift", "", "")
-            or label_replace(ALERTS{alertname=~"PghaCertificateExpires"}, "code", "certificates", "", "")
-          )
-
-      # An alert covers a condition if both concern the same node, or if either concerns the whole cluster.
+      # Generated: the codes that no alert selects, unless an alert from other metrics is pending or firing for them.
       - record: pgha:conditions:uncovered
         expr: |
-          pgha:conditions:active
-          unless on (cluster, code, node) pgha:conditions:covered
-          unless on (cluster, code) pgha:conditions:covered{node=""}
-          unless (pgha:conditions:active{node=""} and on (cluster, code) pgha:conditions:covered)
+          max without (member) (
+            pgha:conditions:active{code!~"gate_shut|commits_at_risk|node_loss_uncovered|clock_drift|postgres_stopped|replica_diverged|replica_not_streaming|replica_not_in_sync|replica_lagging|site_lagging|single_data_node|no_witness|voters_pending|failover_paused|maintenance|packages_pending|settings_pending|ca_expiring|archiving_late|archiving_fills_disk|wal_gap|backup_overdue|restore_check_failed|firewall_unconfirmed|replay_stalled|replay_behind|wraparound|checksum_failures|vacuum_held_back|connections_high|firewall|firewall_drift"}
+            unless (pgha:conditions:active{code=~"certificate_expiring|certificates"} and on (cluster, node) ALERTS{alertname="PghaCertificateExpires"})
+            unless (pgha:conditions:active{code=~"process_failing"} and on (cluster, node) ALERTS{alertname="PghaChildRestarts"})
+            unless (pgha:conditions:active{code=~"hba"} and on (cluster) ALERTS{alertname="PghaClientsRefused"})
+            unless (pgha:conditions:active{code=~"disk_filling|disk_low|primary_disk|disk_full"} and on (cluster, node) ALERTS{alertname="PghaDiskFull"})
+            unless (pgha:conditions:active{code=~"disk_filling"} and on (cluster, node) ALERTS{alertname="PghaDiskWillFill"})
+            unless (pgha:conditions:active{code=~"etcd_space"} and on (cluster, node) ALERTS{alertname="PghaEtcdNearQuota"})
+            unless (pgha:conditions:active{code=~"state_unknown|etcd_partitioned|etcd_election|quorum_lost|quorum_wait|cluster_state|patroni_held"} and on (cluster) ALERTS{alertname="PghaEtcdNoLeader"})
+            unless (pgha:conditions:active{code=~"state_unknown|etcd_partitioned|etcd_election|quorum_lost|no_primary|primary_unreachable|strict_writes_wait|commits_missing|restore_running|major_upgrade"} and on (cluster) ALERTS{alertname="PghaNoPrimary"})
+            unless (pgha:conditions:active{code=~"member_unreachable|address_lost"} and on (cluster, node) ALERTS{alertname="PghaNodeDown"})
+            unless (pgha:conditions:active{code=~"even_voters"} and on (cluster) ALERTS{alertname="PghaNodeLossNotCovered"})
+            unless (pgha:conditions:active{code=~"data_missing|disk_unmounted"} and on (cluster, node) ALERTS{alertname="PghaPostgresDown"})
+            unless (pgha:conditions:active{code=~"process_failing|process_start"} and on (cluster, node) ALERTS{alertname="PghaProxyDown"})
+            unless (pgha:conditions:active{code=~"haproxy_routing"} and on (cluster, node) ALERTS{alertname="PghaProxyNoPrimary"})
+            unless (pgha:conditions:active{code=~"unsafe_setting"} and on (cluster) ALERTS{alertname="PghaRoleLosesCommits"})
+            unless (pgha:conditions:active{code=~"unsafe_setting"} and on (cluster) ALERTS{alertname="PghaSettingLosesCommits"})
+            unless (pgha:conditions:active{code=~"replication_slots"} and on (cluster, node) ALERTS{alertname="PghaSlotRetainsWal"})
+            unless (pgha:conditions:active{code=~"strict_writes_wait"} and on (cluster) ALERTS{alertname="PghaWritesBlocked"})
+            unless (pgha:conditions:active{code=~"inodes_low|read_only|commit_wait|connections_exhausted"} and on (cluster, node) ALERTS{alertname="PghaWritesBlocked"})
+          )
 
       # A reboot takes under five minutes.
       - alert: PghaCriticalCondition

@@ -93,7 +93,7 @@ func checkQueryStaysPrivate(t *testing.T, c *clustertest.Cluster) {
 		t.Errorf("pgha top --json must show the client's session, and not Patroni's: %s", out)
 	}
 	lock.awaitSample(t, c)
-	finding := c.AwaitFinding(t, "witness", "lock-waits", doctor.Warning, "session "+lock.blockerPID)
+	finding := c.AwaitFinding(t, "witness", "lock-waits", doctor.Note, "session "+lock.blockerPID) // an advisory lock is no finding
 	outputs := c.SupportBundle(t, lock.primary)
 	outputs["doctor"] = fmt.Sprint(finding)
 	lock.terminateBlocker(t, c)

@@ -57,6 +57,11 @@ func (s Space) Exceeds(percent uint64) bool {
 	return s.Total > 0 && s.Total-min(s.Free, s.Total) >= s.Total/100*percent
 }
 
+// NeedsWarning reports whether the disk is filling. With ample free space, only its trend can say so.
+func (s Space) NeedsWarning(fillsSoon bool) bool {
+	return s.Exceeds(WarnPercent) && (s.Free < AmpleBytes || fillsSoon)
+}
+
 // Reserve is the free space below which the disk is about to fill. It exceeds the space at which the primary switches over.
 func (s Space) Reserve() uint64 {
 	return min(max(s.Total/100*(100-FullPercent), minReserve), maxReserve)

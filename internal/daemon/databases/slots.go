@@ -13,10 +13,6 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// idleSlotWarnRatio is the share of the data disk at which an inactive slot's WAL is reported. It is half of the most that a slot
-// may retain.
-const idleSlotWarnRatio = 0.15
-
 // invalidatedMemberSlots returns the members' slots that PostgreSQL invalidated for retaining too much WAL. Since PostgreSQL 16
 // such a slot never retains WAL again, not even for a new base backup, and Patroni keeps it because it is configured. Once
 // dropped, it is recreated. An active slot is skipped: its standby is streaming, and gets a new slot after its next outage.
@@ -72,7 +68,7 @@ func (m *Manager) dropInvalidatedSlots(ctx context.Context, slots []postgres.Slo
 func idleSlotsError(self string, slots []postgres.Slot, diskSize uint64, members []cluster.Member, primary bool) error {
 	var errs []error
 	for _, s := range slots {
-		if s.Active || s.Logical() && !primary || diskSize == 0 || float64(s.Retained) < idleSlotWarnRatio*float64(diskSize) {
+		if s.Active || s.Logical() && !primary || !api.RetainsMuchWAL(s.Retained, diskSize) {
 			continue
 		}
 		text := fmt.Sprintf("slot %s is inactive and retains %s of WAL", s.Name, config.FormatBytes(s.Retained))

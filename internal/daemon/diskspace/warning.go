@@ -60,7 +60,7 @@ func (h *history) observe(space diskuse.Space, now time.Time) (warn bool, left t
 	oldest, recent := h.samples[0], h.samples[max(0, len(h.samples)-1-recentSamples)]
 	left = recent.timeLeft(space.Free, now)
 	fillsSoon := now.Sub(oldest.at) >= trendPeriod && oldest.timeLeft(space.Free, now) < warnHorizon
-	if !space.Exceeds(diskuse.WarnPercent) || space.Free >= diskuse.AmpleBytes && !fillsSoon {
+	if !space.NeedsWarning(fillsSoon) {
 		h.fillingSince, h.nextSearch = time.Time{}, time.Time{}
 		return false, left
 	}

@@ -95,7 +95,7 @@ func Evaluate(o *Observation) Report {
 				return
 			}
 			passed = false
-			findings = append(findings, deferToStatus(c.finding(v, nodes), o.Status))
+			findings = append(findings, c.finding(v, nodes))
 		}
 		switch {
 		case c.conditions != nil:

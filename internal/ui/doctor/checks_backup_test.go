@@ -42,7 +42,7 @@ var backupCases = []checkCase{
 	{"archiving", "pgha's backups fail", withBackups(func(_ *api.Backups, n1, _ *Facts) {
 		n1.Postgres.ArchiveFailing, n1.Postgres.ArchiveSilent = true, 5*time.Minute
 	}),
-		Warning, "WAL cannot be archived to the backup repository (the last success was 5 minutes ago)", "pgha logs postgres"},
+		Note, "WAL cannot be archived to the backup repository (the last success was 5 minutes ago)", "pgha logs postgres"},
 	{checkRepository, "reached", withBackups(func(*api.Backups, *Facts, *Facts) {}), OK, "", ""},
 	{checkRepository, "not mounted on one",
 		withBackups(func(_ *api.Backups, _, n2 *Facts) { n2.Store.Problem = "the store is empty at this path" }),

@@ -100,10 +100,7 @@ func decideCertificateNames(o *Observation, f *Facts) verdict {
 
 func decideCA(o *Observation) verdict {
 	nodesByTrust := map[string][]string{}
-	var vs []verdict
-	for _, c := range o.Status.ActiveConditions().With(api.CodeCAExpiring) {
-		vs = append(vs, warn(c.Message, c.Remedy)) // like the alert, doctor warns before the cluster is degraded
-	}
+	vs := []verdict{fromStatus(api.CodeCAExpiring)(o)}
 	for _, f := range o.sortedFacts() {
 		name := f.Node
 		if f.firstUnread([]string{srcCerts}) != "" {

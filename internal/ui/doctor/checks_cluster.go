@@ -122,7 +122,7 @@ var clusterChecks = []Check{
 	},
 	{
 		ID: "sync", Group: "cluster", Subject: "that acknowledged commits are on two nodes",
-		causes:  []string{checkMembers, checkPostgres, checkProcesses, checkNetwork, checkSize, "data"},
+		causes:  []string{checkMembers, checkPostgres, checkProcesses, checkNetwork, checkSize, "data", checkPrimary},
 		Impact:  "Until a replica is in sync again, the loss of the primary loses commits.",
 		Remedy:  "Bring the replica back; it catches up automatically. pgha status shows its lag.",
 		cluster: decideSync,
@@ -132,7 +132,7 @@ var clusterChecks = []Check{
 		Impact: "A replica on another timeline has diverged: it does not replicate and cannot be promoted.",
 		Remedy: "Patroni rewinds such a replica automatically, shortly after a failover. If the problem persists, " +
 			"rebuild the replica: pgha reinit NODE.",
-		cluster: decideTimelines,
+		cluster: fromStatus(api.CodeReplicaDiverged),
 	},
 	{
 		ID: "paused", Group: "cluster", Subject: "that automatic failover is on",
@@ -390,37 +390,9 @@ func decideProxy(o *Observation, f *Facts) verdict {
 }
 
 func decideSync(o *Observation) verdict {
-	if p := o.Status.Promise; p.Mode == "async" || p.Holds || o.Status.Leader == "" || len(o.dataNodes()) < 2 {
-		return verdict{}
-	}
-	if o.Status.Conditions.Has(api.CodeSingleDataNode) { // remote replicas never become synchronous
-		return verdict{}
-	}
-	v := critical(o.Status.Promise.Text, "wait until the replica has caught up, or see why it does not: pgha status")
-	for _, m := range o.dataNodes() {
-		if s, _ := o.memberStatus(m.Name); s.Sync && o.Nodes[m.Name] != nil && o.Nodes[m.Name].Pgha.Report.Postgres.Role == "replica" {
-			return verdict{} // status has a shorter timeout
-		}
-		if m.State == cluster.StateJoining || o.Nodes[m.Name] != nil && isCloning(o.Nodes[m.Name].Pgha.Report) {
-			v.severity = Warning // the replica is still being set up
-		}
-	}
+	v := fromStatus(api.CodeCommitsAtRisk, api.CodeReplicaNotInSync)(o)
+	v.command = "wait until the replica has caught up, or see why it does not: pgha status" // the condition refers to doctor
 	return v
-}
-
-func decideTimelines(o *Observation) verdict {
-	leader, ok := o.memberStatus(o.Status.Leader)
-	if !ok || leader.Timeline == 0 {
-		return verdict{}
-	}
-	var vs []verdict
-	for _, m := range o.Status.Members {
-		if m.Reachable && m.Postgres == "replica" && m.Timeline != 0 && m.Timeline != leader.Timeline && !m.Ahead {
-			vs = append(vs, critical(fmt.Sprintf("%s is on timeline %d, the primary %s on %d",
-				m.Name, m.Timeline, leader.Name, leader.Timeline), "if this persists for a minute: pgha reinit "+m.Name))
-		}
-	}
-	return combine(vs...)
 }
 
 func decideGate(o *Observation, f *Facts) verdict {

@@ -24,26 +24,3 @@ func hasOnlyFindings(s api.Status) bool {
 	hasFault := slices.ContainsFunc(s.Conditions, func(c api.Condition) bool { return needsAttention(c) && !c.IsFinding() })
 	return !hasFault && slices.ContainsFunc(s.Conditions, needsAttention)
 }
-
-// repeatedCodes lists the checks that measure the subject of a finding themselves, so that they work without the daemon.
-var repeatedCodes = map[string]api.Code{
-	"lock-waits":            api.CodeLockQueue,
-	"connections":           api.CodeConnectionsHigh,
-	"long-transactions":     api.CodeVacuumHeldBack,
-	"prepared-transactions": api.CodeVacuumHeldBack,
-}
-
-// deferToStatus keeps the warning of such a check from appearing twice, or despite an acknowledgement.
-func deferToStatus(f Finding, s api.Status) Finding {
-	code, repeats := repeatedCodes[f.ID]
-	if !repeats || f.Severity != Warning {
-		return f
-	}
-	switch reported := s.Conditions.With(code).On(f.Nodes[0]); {
-	case slices.ContainsFunc(reported, needsAttention):
-		f.causes = append([]string{checkApplication}, f.causes...)
-	case len(reported) > 0:
-		f.Severity = Note
-	}
-	return f
-}

@@ -10,6 +10,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/diskcheck"
+	"pgha/internal/base/diskuse"
 	"pgha/internal/base/host"
 	"pgha/internal/model/config"
 )
@@ -107,12 +108,11 @@ var hostChecks = []Check{
 		Impact: "At its quota etcd rejects writes, so no failover is possible.",
 		Remedy: "pgha stores little in etcd, reclaims space automatically and clears alarms within seconds. If an alarm persists, " +
 			"see why: pgha logs etcd. If live data fills etcd, systemctl restart pgha on one node at a time doubles the quota.",
-		node: func(_ *Observation, f *Facts) verdict {
-			e := f.Pgha.Etcd
-			if len(e.Alarms) > 0 {
-				return critical("etcd has raised an alarm: "+joinTruncated(e.Alarms), "pgha logs etcd").onNode()
+		node: func(o *Observation, f *Facts) verdict {
+			if alarm := fromReport(api.CodeEtcdAlarm)(o, f); alarm.severity != OK {
+				return alarm.onNode()
 			}
-			if e.DBInUse > etcdQuota*8/10 {
+			if e := f.Pgha.Etcd; e.DBInUse > etcdQuota*api.EtcdSizeWarning/100 {
 				return warn(fmt.Sprintf("etcd holds %s of %s", config.FormatBytes(uint64(e.DBInUse)), config.FormatBytes(etcdQuota)),
 					"pgha logs etcd").onNode()
 			}
@@ -238,7 +238,7 @@ var hostChecks = []Check{
 	},
 }
 
-// decideDisk is critical by the same rule as status, and warns earlier: when free space is below both 15% and 50 GiB.
+// decideDisk applies the rules of disk_low and disk_filling to every disk of the host.
 func decideDisk(d Disk, oldDataDirs []string) verdict {
 	text := fmt.Sprintf("the disk of %s (%s) has %s left of %s", d.What, d.Path, config.FormatBytes(d.Free), config.FormatBytes(d.Size))
 	remedy := "du -axh --max-depth=2 " + d.Path + " | sort -h | tail"
@@ -248,7 +248,7 @@ func decideDisk(d Disk, oldDataDirs []string) verdict {
 	switch {
 	case api.IsDiskLow(d.Free, d.Size):
 		return critical(text, remedy).onNode()
-	case d.Free < min(d.Size*15/100, 50*gib):
+	case diskuse.Space{Free: d.Free, Total: d.Size}.NeedsWarning(false):
 		return warn(text, remedy).onNode()
 	}
 	return verdict{}

@@ -3,7 +3,6 @@ package doctor
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -12,11 +11,6 @@ import (
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
-)
-
-const (
-	clockWarn     = 500 * time.Millisecond
-	clockCritical = cluster.MaxClockSkew
 )
 
 var networkChecks = []Check{
@@ -52,17 +46,10 @@ var networkChecks = []Check{
 	},
 	{
 		ID: "firewall-trial", Group: "network", Subject: "unconfirmed firewall changes",
-		needs:  []string{srcFirewall},
+		needs:  []string{srcPgha},
 		Impact: "An unconfirmed change is rolled back automatically.",
 		Remedy: "Run pgha firewall confirm from a new connection; pgha firewall cancel rolls the change back immediately.",
-		node: func(_ *Observation, f *Facts) verdict {
-			if t := f.Firewall.Trial; t != nil {
-				return warn(fmt.Sprintf("a change by %s will be rolled back in %s: %s",
-					t.Actor, formatDuration(t.Left), joinTruncated(t.What)),
-					"pgha firewall confirm")
-			}
-			return verdict{}
-		},
+		node:   fromReport(api.CodeFirewallUnconfirmed),
 	},
 	{
 		ID: "other-firewalls", Group: "network", Subject: "other firewalls on the hosts", needs: []string{srcFirewall},
@@ -84,11 +71,11 @@ var networkChecks = []Check{
 		},
 	},
 	{
-		ID: "clock-offset", Group: "network", Subject: "that the clocks agree", needs: []string{srcNetwork},
+		ID: "clock-offset", Group: "network", Subject: "that the clocks agree",
 		Impact: "With clock skew, nodes cannot join, backups and commits get wrong dates, and TLS may fail. " +
 			"Fencing is not affected.",
 		Remedy:  "Synchronize the clock: apt install chrony, then chronyc makestep. systemd-timesyncd also works.",
-		cluster: decideClocks,
+		cluster: fromStatus(api.CodeClockWrong, api.CodeClockDisputed, api.CodeClockDrift),
 	},
 	{
 		ID: "clock-sync", Group: "network", Subject: "that the clock is synchronized (NTP)", needs: []string{srcClock},
@@ -198,65 +185,4 @@ func lockedOut(o *Observation, name string) (api.Condition, bool) {
 		}
 	}
 	return api.Condition{}, false
-}
-
-// decideClocks compares each clock with the median of the offsets that one node measured, because there is no reference clock.
-func decideClocks(o *Observation) verdict {
-	if suspect := suspectClocks(o); len(suspect) > 0 { // status reads the clocks even if they break TLS
-		return render(slices.CompactFunc(suspect, func(a, b api.Condition) bool { return a.Message == b.Message })...)
-	}
-	var best *Facts
-	count := func(f *Facts) int {
-		n := 0
-		for _, r := range f.Reached {
-			if r.Clocked {
-				n++
-			}
-		}
-		return n
-	}
-	for _, f := range o.sortedFacts() {
-		if best == nil || count(f) > count(best) {
-			best = f
-		}
-	}
-	if best == nil || count(best) == 0 {
-		if !o.hasSource(srcNetwork) {
-			return verdict{} // reported as an unread source
-		}
-		if len(o.Members) < 2 || len(o.NodeErrors) == len(o.Members)-1 {
-			return verdict{} // no peer to compare with
-		}
-		return verdict{severity: Unknown, message: "no node could read another's clock", command: "run timedatectl on each node"}
-	}
-	offsets := map[string]time.Duration{best.Node: 0}
-	for _, r := range best.Reached {
-		if r.Clocked {
-			offsets[r.Member] = r.Offset
-		}
-	}
-	sorted := slices.Sorted(maps.Values(offsets))
-	median := sorted[len(sorted)/2]
-	var vs []verdict
-	for _, name := range slices.Sorted(maps.Keys(offsets)) {
-		off := offsets[name] - median
-		if off.Abs() < clockWarn {
-			continue
-		}
-		direction := "ahead of"
-		if off < 0 {
-			direction = "behind"
-		}
-		others := "the others"
-		if len(offsets) == 2 {
-			others = "the other node"
-		}
-		v := warn(fmt.Sprintf("the clock of %s is %s %s %s", name, formatDuration(off.Abs()), direction, others),
-			"on "+name+": chronyc makestep, or systemctl restart systemd-timesyncd")
-		if off.Abs() >= clockCritical {
-			v.severity = Critical
-		}
-		vs = append(vs, v)
-	}
-	return combine(vs...)
 }

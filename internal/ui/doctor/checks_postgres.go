@@ -23,13 +23,11 @@ import (
 const damageRemedy = "pgha recover data repairs the data from an intact node. Check for disk errors: journalctl -k. " +
 	"After a repair by other means: pgha doctor --data."
 
-// Thresholds of the PostgreSQL checks.
+// Only a condition makes these measurements a problem. Without one, doctor mentions them in a note from these values on.
 const (
-	maxLag             = 256 << 20 // bytes
-	maxRetainedWAL     = 1 << 30   // bytes
-	maxRetainedPercent = 15        // percent of the disk
-	maxTransactionAge  = time.Hour
-	maxArchiveDelay    = time.Hour
+	notableWAL         = 1 << 30 // bytes
+	notableTransaction = time.Hour
+	notableLockWait    = 30 * time.Second
 )
 
 var postgresChecks = []Check{
@@ -38,7 +36,7 @@ var postgresChecks = []Check{
 		dataOnly: true, causes: []string{checkLosses, checkPorts, checkProcesses, "quorum", "starting"},
 		Impact: "A data node cannot be promoted while its PostgreSQL is down.",
 		Remedy: "Patroni keeps trying to start PostgreSQL; pgha logs patroni and pgha logs postgres on that node show why it fails.",
-		node:   func(_ *Observation, f *Facts) verdict { return decidePostgres(f.Pgha.Report) },
+		node:   decidePostgres,
 	},
 	{
 		ID: checkPorts, Group: "PostgreSQL", Subject: "that no other process uses the node's ports",
@@ -57,12 +55,11 @@ var postgresChecks = []Check{
 	},
 	{
 		ID: "replication", Group: "PostgreSQL", Subject: "that every replica streams and keeps up",
-		needs: []string{srcPostgres}, dataOnly: true,
 		causes: []string{checkMembers, checkPostgres, checkProcesses, checkNetwork, "timelines", "data"},
 		Impact: "A lagging replica loses commits when it is promoted, or is not eligible for promotion.",
 		Remedy: "pgha logs postgres on the replica shows why it does not stream. If the WAL that it needs was deleted, rebuild it: " +
 			"pgha reinit NODE.",
-		node: decideReplication,
+		cluster: fromStatus(api.CodeReplicaNotStreaming, api.CodeSiteLagging, api.CodeReplicaLagging),
 	},
 	{
 		ID: "slots", Group: "PostgreSQL", Subject: "replication slots that retain WAL",
@@ -76,44 +73,45 @@ var postgresChecks = []Check{
 		needs: []string{srcPostgres}, dataOnly: true, causes: []string{checkRepository},
 		Impact: "Unarchived WAL accumulates until the disk is full, and backups have a gap.",
 		Remedy: "pgha logs postgres shows the archive command's error. Archiving resumes without a restart.",
-		node:   func(o *Observation, f *Facts) verdict { return decideArchiving(f.Postgres, o.backups() != nil) },
+		node:   decideArchiving,
 	},
 	{
-		ID: "connections", Group: "PostgreSQL", Subject: "free connections", needs: []string{srcPostgres}, dataOnly: true,
+		ID: "connections", Group: "PostgreSQL", Subject: "free connections", needs: []string{srcPgha}, dataOnly: true,
+		causes: []string{checkApplication},
 		Impact: "When all connections are in use, new clients are refused.",
 		Remedy: "List the connections: SELECT usename, state, count(*) FROM pg_stat_activity GROUP BY 1, 2 in pgha psql. " +
 			"Pool them in the application, or allow more: pgha config set --restart postgresql.max_connections=N.",
-		node: func(_ *Observation, f *Facts) verdict {
-			return decideConnections(f.Postgres.Connections, f.Postgres.MaxConnections)
+		node: func(o *Observation, f *Facts) verdict {
+			return render(o.conditionsOf(f, api.CodeConnectionsExhausted, api.CodeConnectionsHigh)...)
 		},
 	},
 	blockerCheck,
 	{
-		ID: "long-transactions", Group: "PostgreSQL", Subject: "long-running transactions",
-		needs: []string{srcPostgres}, dataOnly: true,
+		ID: "long-transactions", Group: "PostgreSQL", Subject: "long transactions, and what else holds back vacuum",
+		needs: []string{srcPostgres}, dataOnly: true, causes: []string{checkApplication},
 		Impact: "VACUUM cannot remove rows deleted since the transaction began: tables bloat and queries slow down.",
 		Remedy: "Check with the session's owner, because it may be a dump. pgha top --terminate PID says what is lost, and asks first.",
-		node: func(_ *Observation, f *Facts) verdict {
+		node: func(o *Observation, f *Facts) verdict {
 			t := f.Postgres.Oldest
-			if t.Age < maxTransactionAge {
-				return verdict{}
+			if held := vacuumHolders(o, f, false); len(held) > 0 || t.Age < notableTransaction {
+				return render(held...)
 			}
-			return warn(fmt.Sprintf("a transaction has been open for %s: %s", formatDuration(t.Age), t.Who),
+			return note(fmt.Sprintf("a transaction has been open for %s: %s", formatDuration(t.Age), t.Who),
 				fmt.Sprintf("see what session %d does: pgha top --node %s", t.PID, f.Node))
 		},
 	},
 	{
 		ID: "prepared-transactions", Group: "PostgreSQL", Subject: "abandoned prepared transactions",
-		needs: []string{srcPostgres}, dataOnly: true,
+		needs: []string{srcPostgres}, dataOnly: true, causes: []string{checkApplication},
 		Impact: "Prepared transactions hold their locks and hold back VACUUM, even across restarts.",
 		Remedy: "The application's transaction manager should resolve the transaction. If the manager is gone: " +
 			"ROLLBACK PREPARED 'NAME', in the transaction's database.",
-		node: func(_ *Observation, f *Facts) verdict {
+		node: func(o *Observation, f *Facts) verdict {
 			t := f.Postgres.Prepared
-			if t.Age < maxTransactionAge {
-				return verdict{}
+			if held := vacuumHolders(o, f, true); len(held) > 0 || t.Age < notableTransaction {
+				return render(held...)
 			}
-			return warn(fmt.Sprintf("a prepared transaction has been pending for %s: %s", formatDuration(t.Age), t.Who),
+			return note(fmt.Sprintf("a prepared transaction has been pending for %s: %s", formatDuration(t.Age), t.Who),
 				"unless its transaction manager will commit it, discard its changes in its database: ROLLBACK PREPARED")
 		},
 	},
@@ -172,16 +170,11 @@ var postgresChecks = []Check{
 	},
 	{
 		ID: "roles", Group: "PostgreSQL", Subject: "the roles that replication and pg_rewind log in as",
-		needs: []string{srcPostgres}, dataOnly: true,
+		needs: []string{srcPgha}, dataOnly: true,
 		Impact: "With missing privileges, a replica cannot stream or rejoin after a failover; " +
 			"extra privileges make a stolen certificate more dangerous.",
 		Remedy: "pgha repairs these roles automatically. If the finding persists, pgha logs shows why.",
-		node: func(_ *Observation, f *Facts) verdict {
-			if f.Postgres.Recovery || len(f.Postgres.RoleDrift) == 0 {
-				return verdict{}
-			}
-			return warn(joinTruncated(f.Postgres.RoleDrift), "pgha logs").onNode()
-		},
+		node:   func(o *Observation, f *Facts) verdict { return fromReport(api.CodeDatabaseRoles)(o, f).onNode() },
 	},
 	{
 		ID: "settings", Group: "PostgreSQL", Subject: "that every node has applied the settings", needs: []string{srcSettings},
@@ -230,19 +223,17 @@ func joinTruncated(texts []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(texts[:maxShown], ", "), len(texts)-maxShown)
 }
 
-func decidePostgres(r api.Report) verdict {
-	switch {
-	case r.Postgres.Role != "":
-		return verdict{}
-	case isCloning(r):
-		return warn("the data is being copied from the primary", "wait: pgha status shows when it is done")
-	case r.Postgres.State == "starting":
-		return warn("PostgreSQL is starting", "wait, or check the progress: pgha logs postgres").onNode()
-	}
-	return critical("PostgreSQL is not running: "+r.Postgres.State, "pgha logs patroni").onNode()
+func decidePostgres(o *Observation, f *Facts) verdict {
+	v := render(o.conditionsOf(f, api.CodePostgresStopped)...)
+	v.runOnNode = strings.HasPrefix(v.command, "pgha logs")
+	return v
 }
 
-func isCloning(r api.Report) bool { return strings.Contains(r.Postgres.State, "creating replica") }
+// vacuumHolders returns the node's findings about prepared transactions, or about all other holders.
+func vacuumHolders(o *Observation, f *Facts, prepared bool) api.Conditions {
+	isOther := func(c api.Condition) bool { return strings.HasPrefix(c.Subject, "prepared ") != prepared }
+	return slices.DeleteFunc(o.conditionsOf(f, api.CodeVacuumHeldBack), isOther)
+}
 
 func decideProcesses(children []api.ChildReport) verdict {
 	var vs []verdict
@@ -259,34 +250,11 @@ func decideProcesses(children []api.ChildReport) verdict {
 	return combine(vs...)
 }
 
-func decideReplication(o *Observation, f *Facts) verdict {
-	if f.Postgres.Recovery {
-		return verdict{} // checked on the primary
-	}
-	var vs []verdict
-	for _, m := range o.dataNodes() {
-		if s, _ := o.memberStatus(m.Name); m.Name == f.Node || m.State == cluster.StateJoining || s.Postgres == "" && s.Reachable {
-			continue // still joining, or reported by checkPostgres
-		}
-		i := slices.IndexFunc(f.Postgres.Standbys, func(s Standby) bool { return s.Name == m.Name })
-		switch {
-		case i < 0:
-			vs = append(vs, critical(m.Name+" does not stream from the primary", "on "+m.Name+": pgha logs postgres"))
-		case f.Postgres.Standbys[i].Lag > maxLag:
-			s := f.Postgres.Standbys[i]
-			vs = append(vs, warn(fmt.Sprintf("%s is %s behind (%s)", m.Name, config.FormatBytes(uint64(s.Lag)), s.State),
-				"wait; if the lag grows, the replica's disk or the network is too slow: pgha doctor explain replication"))
-		}
-	}
-	return combine(vs...)
-}
-
 func decideSlots(o *Observation, f *Facts) verdict {
-	var free uint64
-	limit := int64(maxRetainedWAL)
+	var diskSize uint64
 	for _, d := range f.Disks {
 		if strings.Contains(d.What, servicePostgres) {
-			free, limit = d.Free, min(limit, int64(d.Size/100*maxRetainedPercent)) // lower on a small disk
+			diskSize = d.Size
 		}
 	}
 	var vs []verdict
@@ -298,45 +266,34 @@ func decideSlots(o *Observation, f *Facts) verdict {
 			drop = "bring that node back; if it is gone for good: pgha member remove"
 			lost.Remedy = drop
 		}
-		retained := config.FormatBytes(uint64(max(0, s.Retained)))
+		retained := uint64(max(0, s.Retained))
+		text := fmt.Sprintf("inactive slot %s retains %s of WAL", s.Name, config.FormatBytes(retained))
 		switch {
 		case s.Lost:
 			vs = append(vs, render(lost))
 		case s.Active, s.Logical && f.Postgres.Recovery: // a replica's copy of a logical slot has no consumer
-		case s.Retained > limit && free > 0 && uint64(s.Retained) > free:
-			vs = append(vs, critical(fmt.Sprintf("inactive slot %s retains %s of WAL; the disk has %s left",
-				s.Name, retained, config.FormatBytes(free)), drop))
-		case s.Retained > limit:
-			vs = append(vs, warn(fmt.Sprintf("inactive slot %s retains %s of WAL", s.Name, retained), drop))
+		case api.RetainsMuchWAL(retained, diskSize):
+			vs = append(vs, warn(text, drop))
+		case retained > notableWAL:
+			vs = append(vs, note(text, drop))
 		}
 	}
 	return combine(vs...)
 }
 
-// decideArchiving checks WAL archiving; managed is true if pgha's backups do the archiving. Replicas are skipped: they do not
-// archive, and their statistics date from their time as primary.
-func decideArchiving(p Postgres, managed bool) verdict {
-	if p.Recovery || !p.ArchiveOn || !p.ArchiveFailing {
+// decideArchiving skips replicas: they do not archive, and their statistics date from their time as primary.
+func decideArchiving(o *Observation, f *Facts) verdict {
+	p, late := f.Postgres, fromStatus(api.CodeArchivingLate, api.CodeArchivingFillsDisk)(o)
+	lastSuccess := " (the last success was " + formatDuration(p.ArchiveSilent) + " ago)"
+	switch {
+	case p.Recovery:
 		return verdict{}
+	case late.severity != OK, !p.ArchiveOn, !p.ArchiveFailing:
+		return late.onNode()
+	case o.backups() != nil:
+		return note("WAL cannot be archived to the backup repository"+lastSuccess, "pgha logs postgres").onNode()
 	}
-	v := warn(fmt.Sprintf("WAL cannot be archived (the last success was %s ago): %s fails", formatDuration(p.ArchiveSilent), p.Archive),
-		"pgha logs postgres").onNode()
-	if managed {
-		v = warn(fmt.Sprintf("WAL cannot be archived to the backup repository (the last success was %s ago)",
-			formatDuration(p.ArchiveSilent)),
-			"pgha logs postgres").onNode()
-	}
-	if p.ArchiveSilent > maxArchiveDelay {
-		v.severity = Critical
-	}
-	return v
-}
-
-func decideConnections(used, limit int) verdict {
-	if limit <= 0 {
-		return verdict{severity: Unknown, message: "PostgreSQL did not report its connection limit"}
-	}
-	return render(api.ConnectionUsage(used, limit, api.ConnectionsWarning)...)
+	return warn("WAL cannot be archived"+lastSuccess+": "+p.Archive+" fails", "pgha logs postgres").onNode()
 }
 
 func decideHBA(o *Observation, f *Facts) verdict {
@@ -481,8 +438,6 @@ func decideDataSettings(_ *Observation, f *Facts) verdict {
 	return note(strings.Join(reverted, "; "), "pgha events")
 }
 
-const maxLockWait = 30 * time.Second
-
 // Blocker is the cause of the longest lock wait. It has no query text, because the witness and the web page can read the facts.
 type Blocker struct {
 	Session string        `json:"session"`
@@ -492,14 +447,15 @@ type Blocker struct {
 
 var blockerCheck = Check{
 	ID: "lock-waits", Group: "PostgreSQL", Subject: "long waits for locks", needs: []string{srcPostgres}, dataOnly: true,
+	causes: []string{checkApplication},
 	Impact: "The waiting sessions make no progress and occupy connection slots until the blocker releases its locks.",
 	Remedy: "Find the blocker's query with pgha top, on a data node. To end the session: pgha top --terminate PID.",
-	node: func(_ *Observation, f *Facts) verdict {
+	node: func(o *Observation, f *Facts) verdict {
 		b := f.Postgres.Blocker
-		if b.Wait < maxLockWait {
-			return verdict{}
+		if queues := o.conditionsOf(f, api.CodeLockQueue); len(queues) > 0 || b.Wait < notableLockWait {
+			return render(queues...)
 		}
-		return warn(fmt.Sprintf("%s blocks other sessions: %d waiting, for up to %s", b.Session, b.Waiters, formatDuration(b.Wait)),
+		return note(fmt.Sprintf("%s blocks other sessions: %d waiting, for up to %s", b.Session, b.Waiters, formatDuration(b.Wait)),
 			"pgha top --node "+f.Node)
 	},
 }

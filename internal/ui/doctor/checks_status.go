@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"pgha/api"
@@ -46,7 +47,7 @@ var statusChecks = []Check{
 		Impact: "Readers of the replica see old data, WAL accumulates on its disk, and a failover takes longer.",
 		Remedy: "Terminate the blocking session, or resume a paused replay. " +
 			"max_standby_streaming_delay limits how long queries may block replay.",
-		node: fromReport(api.CodeReplayStalled),
+		node: fromReport(api.CodeReplayStalled, api.CodeReplayBehind),
 	},
 	{
 		ID: "invalid-databases", Group: "PostgreSQL", Subject: "databases whose drop was interrupted",
@@ -62,7 +63,7 @@ var statusChecks = []Check{
 	},
 	{
 		ID: "status", Group: "PostgreSQL", Subject: "that pgha status says HEALTHY",
-		causes: append(checksOfCodes(), checkMembers, checkSize, checkPostgres, checkProcesses, "quorum", "sync", "problems"),
+		causes: append(checksOfCodes(), checkMembers, checkSize, checkProcesses, "quorum", "problems"),
 		Impact: "A degraded cluster needs attention, and may not survive the next fault.",
 		Remedy: "Follow the lines marked -> in pgha status.",
 		cluster: func(o *Observation) verdict {
@@ -88,18 +89,32 @@ func render(conditions ...api.Condition) verdict {
 
 // fromStatus returns a cluster check that shows the conditions with these codes.
 func fromStatus(codes ...api.Code) func(*Observation) verdict {
-	return func(o *Observation) verdict { return render(o.Status.ActiveConditions().With(codes...)...) }
+	return func(o *Observation) verdict {
+		found := o.Status.ActiveConditions().With(codes...)
+		v := render(slices.CompactFunc(slices.Clone(found), func(a, b api.Condition) bool { return a.Message == b.Message })...)
+		if slices.ContainsFunc(found, func(c api.Condition) bool { return len(c.Code.Info().Alerts) > 0 }) {
+			v.severity = max(v.severity, Warning) // a note with an alert warns before the cluster is degraded
+		}
+		return v
+	}
 }
 
-// fromReport returns a node check that shows the node's own conditions with this code.
-func fromReport(code api.Code) func(*Observation, *Facts) verdict {
-	return func(_ *Observation, f *Facts) verdict { return render(f.Pgha.Report.ActiveConditions().With(code)...) }
+// fromReport returns a node check that shows the node's own conditions with these codes.
+func fromReport(codes ...api.Code) func(*Observation, *Facts) verdict {
+	return func(_ *Observation, f *Facts) verdict {
+		return render(f.Pgha.Report.ActiveConditions().With(codes...)...)
+	}
 }
 
-// checksOfCodes returns the IDs of the checks that the rows of the condition codes name.
+// conditionsOf returns what the status says about a node. Unlike the node's report, it has the findings and their acknowledgements.
+func (o *Observation) conditionsOf(f *Facts, codes ...api.Code) api.Conditions {
+	return o.Status.Conditions.With(codes...).On(f.Node)
+}
+
+// checksOfCodes returns the IDs of the checks that the rows of the condition codes name. A finding explains no fault.
 func checksOfCodes() (ids []string) {
 	for _, info := range api.Codes() {
-		if info.Check != "" {
+		if info.Check != "" && info.Class != api.ClassApplication {
 			ids = append(ids, info.Check)
 		}
 	}

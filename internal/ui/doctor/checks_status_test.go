@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -16,7 +17,7 @@ func withCondition(code api.Code, critical bool) func(*Observation, *Facts, *Fac
 // statusCase expects the check to show a warning of the status.
 func statusCase(id string, code api.Code) checkCase {
 	return checkCase{id, string(code), func(o *Observation, _, _ *Facts) {
-		o.Status.Conditions = api.Conditions{code.New("cause", "remedy")}
+		o.Status.Conditions = api.Conditions{code.New("cause", "remedy").On("n1")}
 	}, Warning, "cause", "remedy"}
 }
 
@@ -31,6 +32,12 @@ var statusCases = []checkCase{
 	statusCase("version", api.CodeMixedVersions),
 	statusCase(checkApplication, api.CodeInvalidIndex),
 	statusCase("ca", api.CodeCAExpiring),
+	statusCase("clock-offset", api.CodeClockDrift),
+	statusCase("replication", api.CodeReplicaLagging),
+	statusCase("connections", api.CodeConnectionsHigh),
+	{"prepared-transactions", "held back", func(o *Observation, _, _ *Facts) {
+		o.Status.Conditions = api.Conditions{api.CodeVacuumHeldBack.New("cause", "remedy").On("n1").About("prepared x")}
+	}, Warning, "cause", "remedy"},
 	{"read-only", "server", withCondition(api.CodeReadOnly, true), Critical, "cause", "remedy"},
 	{"read-only", "one database", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.Postgres.Evidence = &api.Evidence{ReadOnlyDatabases: []string{"archive"}}
@@ -62,6 +69,21 @@ var statusCases = []checkCase{
 	}, Critical, "80.0 GB", "du"},
 }
 
+// conditionCases expects the check of each code to show its condition, although doctor's own measurements are healthy.
+func conditionCases() (cases []checkCase) {
+	// These checks apply the condition's rule to facts, mostly so that they work without the daemon.
+	measured := []string{"certificates", "checksums", "data-settings", "disk-files", "extensions", "network", "slots", "wraparound"}
+	for _, info := range api.Codes() {
+		if info.Check == "" || info.Severity == api.SeverityNote || slices.Contains(measured, info.Check) {
+			continue
+		}
+		found := api.Conditions{info.Code.New("cause", "remedy").On("n1")}
+		raise := func(o *Observation, n1, _ *Facts) { o.Status.Conditions, n1.Pgha.Report.Conditions = found, found }
+		cases = append(cases, checkCase{info.Check, string(info.Code), raise, render(found...).severity, "cause", ""})
+	}
+	return cases
+}
+
 func TestExitStatusFollowsHealth(t *testing.T) {
 	for _, health := range []api.Health{api.Degraded, api.NoLeader, api.Unknown} {
 		o := healthyCluster()
@@ -76,7 +98,7 @@ func TestEveryProblemIsPrinted(t *testing.T) {
 	for _, problem := range []string{"disk nearly full: x", "certificates: renewal failed", "pg_hba: x", "firewall: x", "databases: x"} {
 		o := healthyCluster()
 		o.Nodes["n2"].Pgha.Report.Problems = []string{problem}
-		o.Nodes["n2"].Disks[0].Free = 10 * gib // an unrelated warning must not hide it
+		o.Nodes["n2"].Disks[0].Free = 9 * gib // an unrelated warning must not hide it
 		var out strings.Builder
 		Print(&out, Evaluate(o), false)
 		if !strings.Contains(out.String(), problem) {

@@ -25,7 +25,7 @@ type checkCase struct {
 }
 
 var checkCases = slices.Concat(clusterCases, postgresCases, statusCases, backupCases, dependencyCases, durabilityCases,
-	networkCases, certificateCases, hostCases, systemCases, adviceCases)
+	networkCases, certificateCases, hostCases, systemCases, adviceCases, conditionCases())
 
 // TestCheckFindings also requires a case with a finding for every check.
 func TestCheckFindings(t *testing.T) {
@@ -154,21 +154,6 @@ var clusterCases = []checkCase{
 	{"proxy", "unknown node", func(_ *Observation, n1, _ *Facts) { n1.Proxy = n1.Proxy[:1] },
 		Warning, "does not know the data node n2", "pgha reload n1"},
 	{"proxy", "stranger", func(_ *Observation, n1, _ *Facts) { n1.Proxy[1].Name = "n9" }, Warning, `"n9"`, "pgha reload n1"},
-	{"sync", "alone", func(o *Observation, _, _ *Facts) {
-		o.Status.Promise = api.Promise{Mode: "sync", Text: "commits are on n1 alone"}
-	}, Critical, "n1 alone", "pgha status"},
-	{"sync", "first copy", func(o *Observation, _, n2 *Facts) {
-		o.Status.Promise = api.Promise{Mode: "sync", Text: "commits are on n1 alone"}
-		n2.Pgha.Report.Postgres = api.PostgresReport{State: "creating replica"}
-	}, Warning, "n1 alone", "wait"},
-	{"sync", "status did not wait", func(o *Observation, _, _ *Facts) {
-		o.Status.Promise = api.Promise{Mode: "sync", Text: "commits are on n1 alone"}
-		o.Status.Members[1].Sync, o.Status.Members[1].Reachable = true, false
-	}, OK, "", ""},
-	{"sync", "one node", func(o *Observation, _, _ *Facts) {
-		o.Status.Promise, o.Members = api.Promise{Mode: "sync"}, o.Members[:1]
-	}, OK, "", ""},
-	{"sync", "asynchronous by choice", func(o *Observation, _, _ *Facts) { o.Status.Promise = api.Promise{Mode: "async"} }, OK, "", ""},
 	{"etcd-data", "this node's", func(_ *Observation, _, n2 *Facts) {
 		n2.Pgha.Report.Etcd.Differs = true
 		n2.Pgha.Report.Problems = []string{"etcd data: the data differs: that of n2 is not that of n1 and w: on n2 pgha reset, then join it again"}
@@ -176,8 +161,6 @@ var clusterCases = []checkCase{
 	{"etcd-data", "nobody knows whose", func(_ *Observation, _, n2 *Facts) {
 		n2.Pgha.Report.Problems = []string{"etcd data: the data differs: that of n2 is not that of n1: start w"}
 	}, Warning, "that of n2 is not that of n1", "start w"},
-	{"timelines", "behind", func(o *Observation, _, _ *Facts) { o.Status.Members[1].Timeline = 2 }, Critical,
-		"n2 is on timeline 2, the primary n1 on 3", "pgha reinit n2"},
 	{"gate", "shut", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Report.Gate.Open = false },
 		Critical, "primary n1 is closed", "pgha help status"},
 	{"gate", "open elsewhere", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.OpenAs = string(gate.ModeOwner) },
@@ -197,32 +180,18 @@ var clusterCases = []checkCase{
 }
 
 var postgresCases = []checkCase{
-	{checkPostgres, "stopped", func(_ *Observation, _, n2 *Facts) {
-		n2.Pgha.Report.Postgres = api.PostgresReport{State: "start failed"}
-	}, Critical, "start failed", "pgha logs patroni"},
-	{checkPostgres, "being copied", func(_ *Observation, _, n2 *Facts) {
-		n2.Pgha.Report.Postgres = api.PostgresReport{State: "creating replica"}
-	}, Warning, "being copied", "wait"},
-	{checkPostgres, "starting", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Postgres = api.PostgresReport{State: "starting"} },
-		Warning, "starting", "pgha logs postgres"},
 	{checkPorts, "taken", func(_ *Observation, _, n2 *Facts) {
 		n2.Pgha.Report.Problems = []string{"port 5433 is taken by nginx (pid 7), and haproxy cannot start without it: stop that program"}
 	}, Critical, "port 5433 is taken by nginx (pid 7)", "stop that program"},
 	{checkProcesses, "patroni fails", func(_ *Observation, _, n2 *Facts) {
 		n2.Pgha.Report.Children[0] = api.ChildReport{Name: "patroni", State: "backing off", Reason: "exit status 1"}
 	}, Critical, "patroni is backing off: exit status 1", "pgha logs patroni"},
-	{"replication", "not connected", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Standbys = nil },
-		Critical, "n2 does not stream", "on n2"},
-	{"replication", "behind", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Standbys[0].Lag = gib },
-		Warning, "n2 is 1.0 GB behind", "wait"},
-	{"replication", "its PostgreSQL is down",
-		func(o *Observation, n1, _ *Facts) { n1.Postgres.Standbys, o.Status.Members[1].Postgres = nil, "" }, OK, "", ""},
 	{"slots", "nobody reads", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Retained: 2 * gib}} },
-		Warning, "slot cdc retains 2.0 GB", "pg_drop_replication_slot('cdc')"},
+		Note, "slot cdc retains 2.0 GB", "pg_drop_replication_slot('cdc')"},
 	{"slots", "fills the disk", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Retained: 70 * gib}} },
-		Critical, "the disk has 60.0 GB left", "drop"},
+		Warning, "retains 70.0 GB", "drop"},
 	{"slots", "of a member", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "n2", Retained: 2 * gib}} },
-		Warning, "slot n2", "bring that node back"},
+		Note, "slot n2", "bring that node back"},
 	{"slots", "lost", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Lost: true}} },
 		Critical, "has lost required WAL", "cdc"},
 	{"slots", "much for a small disk", func(_ *Observation, n1, _ *Facts) {
@@ -239,28 +208,21 @@ var postgresCases = []checkCase{
 	{"archiving", "failed when the replica was the primary", func(_ *Observation, _, n2 *Facts) {
 		n2.Postgres.ArchiveOn, n2.Postgres.ArchiveFailing, n2.Postgres.ArchiveSilent = true, true, 72*time.Hour
 	}, OK, "", ""},
-	{"archiving", "fails for long", func(_ *Observation, n1, _ *Facts) {
-		n1.Postgres.ArchiveOn, n1.Postgres.ArchiveFailing, n1.Postgres.Archive, n1.Postgres.ArchiveSilent = true, true, "false", 3*time.Hour
-	}, Critical, "3 hours ago", ""},
 	{"recovery-key", "not seen", func(o *Observation, _, _ *Facts) {
 		o.Status.Backups = &api.Backups{On: true, Store: "file:///mnt", LastFull: &api.Backup{}}
 	}, Note, "the recovery key has not been saved", "pgha backup key"},
 	{"recovery-key", "seen", func(o *Observation, _, _ *Facts) {
 		o.Status.Backups = &api.Backups{On: true, Store: "file:///mnt", LastFull: &api.Backup{}, KeyShown: o.At}
 	}, OK, "", ""},
-	{"connections", "many", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Connections = 170 },
-		Warning, "170 of 197", "explain connections"},
-	{"connections", "all", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Connections = 196 }, Critical, "196 of 197", ""},
-	{"connections", "unknown", func(_ *Observation, n1, _ *Facts) { n1.Postgres.MaxConnections = 0 }, Unknown, "did not report", ""},
 	{"lock-waits", "long", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.Blocker = Blocker{Session: "session 77", Waiters: 3, Wait: time.Minute}
-	}, Warning, "session 77 blocks other sessions: 3 waiting", "pgha top --node n1"},
+	}, Note, "session 77 blocks other sessions: 3 waiting", "pgha top --node n1"},
 	{"long-transactions", "old", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.Oldest = Transaction{Age: 5 * time.Hour, Who: "app in app, idle in transaction", PID: 77}
-	}, Warning, "5 hours: app in app", "session 77 does: pgha top --node n1"},
+	}, Note, "5 hours: app in app", "session 77 does: pgha top --node n1"},
 	{"prepared-transactions", "old", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.Prepared = Transaction{Age: 5 * time.Hour, Who: "'x' of app"}
-	}, Warning, "'x' of app", "ROLLBACK PREPARED"},
+	}, Note, "'x' of app", "ROLLBACK PREPARED"},
 	{"wraparound", "near", func(_ *Observation, n1, _ *Facts) { n1.Postgres.XIDAge = 1_200_000_000 },
 		Warning, "1200 million", "VACUUM (FREEZE)"},
 	{"wraparound", "a name with a space", func(_ *Observation, n1, _ *Facts) {
@@ -302,8 +264,6 @@ var postgresCases = []checkCase{
 	{"passwords", "md5 let in for nobody", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.HBA[len(n1.Postgres.HBA)-1].Method = "md5"
 	}, Warning, "no user has one", "pgha config set md5=off"},
-	{"roles", "changed", func(_ *Observation, n1, _ *Facts) { n1.Postgres.RoleDrift = []string{"rewind is a superuser"} },
-		Warning, "superuser", "pgha logs"},
 	{"settings", "not followed", func(_ *Observation, _, n2 *Facts) { n2.Settings.Problems = []string{"gate: x"} },
 		Warning, "gate: x", "pgha config diff"},
 	{"settings-restart", "pending", func(_ *Observation, _, n2 *Facts) { n2.Settings.Pending = []string{"shared_buffers"} },
@@ -350,27 +310,12 @@ var networkCases = []checkCase{
 	{"firewall", "off, with another", func(_ *Observation, n1, _ *Facts) {
 		n1.Firewall.File, n1.Firewall.Others = config.FirewallOff, []api.OtherFirewall{{Name: "ufw"}}
 	}, OK, "", ""},
-	{"firewall-trial", "on trial", func(_ *Observation, n1, _ *Facts) {
-		n1.Firewall.Trial = &api.FirewallTrialState{Actor: "root", Left: 40 * time.Second, What: []string{"mode host"}}
-	}, Warning, "rolled back in 40.0 s: mode host", "pgha firewall confirm"},
 	{"other-firewalls", "blocks", func(_ *Observation, n1, _ *Facts) {
 		n1.Firewall.Others = []api.OtherFirewall{{Name: "ufw", Blocks: []uint16{2380}, Advice: "ufw allow 2380\nufw allow 8432"}}
 	}, Critical, "ufw blocks pgha's ports: 2380", "ufw allow 2380; ufw allow 8432"},
 	{"other-firewalls", "blocks heartbeats", func(_ *Observation, n1, _ *Facts) {
 		n1.Firewall.Others = []api.OtherFirewall{{Name: "ufw", BlocksHeartbeat: true, Advice: "pgha firewall ufw"}}
 	}, Warning, "ufw blocks the heartbeats", "pgha firewall ufw"},
-	{"clock-offset", "one of three", func(_ *Observation, n1, _ *Facts) { n1.Reached[0].Offset = -2 * time.Second },
-		Warning, "n2 is 2.0 s behind the others", "on n2: chronyc makestep"},
-	{"clock-offset", "this one", func(_ *Observation, n1, _ *Facts) {
-		for i := range n1.Reached {
-			n1.Reached[i].Offset = -time.Minute
-		}
-	}, Critical, "the clock of n1 is 60.0 s ahead of the others", "on n1"},
-	{"clock-offset", "unknown", func(o *Observation, _, _ *Facts) {
-		for _, f := range o.Nodes {
-			f.Reached = nil
-		}
-	}, Unknown, "no node could read", ""},
 	{"clock-sync", "nobody keeps it", func(_ *Observation, n1, _ *Facts) { n1.Clock.Synchronised = false },
 		Note, "no time service", "timedatectl"},
 }
@@ -406,8 +351,8 @@ var hostCases = []checkCase{
 		Critical, "/mnt/ts is on Azure's temporary disk", "pgha doctor explain temporary-disk"},
 	{"temporary-disk", "a repository", func(_ *Observation, n1, _ *Facts) { n1.Store.TemporaryDir = "/mnt/repo" },
 		Critical, "/mnt/repo is on Azure's temporary disk", "pgha doctor explain temporary-disk"},
-	{checkDisk, "low", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free = 10 * gib },
-		Warning, "has 10.0 GB left of 100.0 GB", "du -axh"},
+	{checkDisk, "low", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free = 9 * gib },
+		Warning, "has 9.0 GB left of 100.0 GB", "du -axh"},
 	{checkDisk, "full", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free = gib }, Critical, "1.0 GB left", "du -axh"},
 	{checkDisk, "full of old data", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free, n1.Files.Aside = gib, []string{"/d.aside-1"} },
 		Critical, "1.0 GB left", "rm -r /d.aside-1"},
@@ -430,8 +375,6 @@ var hostCases = []checkCase{
 		Critical, "read-only", "journalctl -k"},
 	{"etcd-size", "large", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Etcd.DBInUse = 240 * mib },
 		Warning, "240.0 MB of 256.0 MB", "pgha logs etcd"},
-	{"etcd-size", "alarm", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Etcd.Alarms = []string{"NOSPACE"} },
-		Critical, "NOSPACE", "pgha logs etcd"},
 	{"memory", "low", func(_ *Observation, n1, _ *Facts) { n1.Memory.Available = 600 * mib }, Warning, "600.0 MB of 8.0 GB", "ps aux"},
 	{"memory", "none", func(_ *Observation, n1, _ *Facts) { n1.Memory.Available = 100 * mib }, Critical, "100.0 MB of 8.0 GB", "ps aux"},
 	{"memory-size", "more than there is", func(_ *Observation, n1, _ *Facts) { n1.Settings.Memory = 16 * gib }, Warning,

@@ -6,6 +6,7 @@
 // Invariants:
 //
 //   - A check is a pure function of the facts. It reads no file and no clock.
+//   - A fact that has a condition is not judged again: the check shows the condition, or applies its rule from package api.
 //   - Each source of facts has a timeout and fails independently. An unreadable source is a finding; no check passes because
 //     facts are missing.
 //   - Collection changes nothing, except for timed writes to a temporary file on etcd's disk.

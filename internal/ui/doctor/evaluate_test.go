@@ -69,8 +69,7 @@ func TestRootCauseHidesConsequences(t *testing.T) {
 	}{
 		"the replica's host is lost": {func(o *Observation) {
 			o.makeUnreachable("n2", false)
-			o.Status.Promise = api.Promise{Mode: "sync", Text: "n1 alone"}
-			o.Nodes["n1"].Postgres.Standbys = nil
+			o.Status.Conditions = api.Conditions{api.CodeCommitsAtRisk.New("n1 alone", "")}
 			o.Nodes["n1"].Postgres.Slots = []Slot{{Name: "n2", Retained: 2 * gib}}
 		}, []string{checkMembers}},
 		"this host's daemon is down": {func(o *Observation) {
@@ -87,15 +86,14 @@ func TestRootCauseHidesConsequences(t *testing.T) {
 			for _, s := range []string{srcPgha, srcPostgres, srcSettings, srcProxy} {
 				f.Unread[s] = "no answer in time"
 			}
-			f.Disks[0].Free, f.Unit.State.NeedReload = 10*gib, true
+			f.Disks[0].Free, f.Unit.State.NeedReload = 9*gib, true
 		}, []string{checkLoad, checkDisk, "unit-changes"}},
 		"PostgreSQL does not start": {func(o *Observation) {
 			f := o.Nodes["n2"]
 			f.Pgha.Report.Postgres = api.PostgresReport{State: "start failed"}
 			f.Unread[srcPostgres], f.Unread[srcSettings] = "connection refused", "connection refused"
 			o.Status.Members[1].Postgres = ""
-			o.Nodes["n1"].Postgres.Standbys = nil
-			o.Status.Promise = api.Promise{Mode: "sync", Text: "n1 alone"}
+			o.Status.Conditions = api.Conditions{api.CodeCommitsAtRisk.New("n1 alone", ""), api.CodePostgresStopped.New("", "").On("n2")}
 		}, []string{checkPostgres}},
 	} {
 		o := healthyCluster()

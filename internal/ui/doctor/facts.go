@@ -189,7 +189,8 @@ type Files struct {
 	Snapshot      time.Time `json:"snapshot,omitzero"`
 }
 
-// Postgres holds the results of the queries to the local PostgreSQL.
+// Postgres holds the results of the queries to the local PostgreSQL. Only the doctor of version 0.5.0 and older reads the
+// connections, Standbys and RoleDrift, and [Probe.Offset]; it would raise false alarms without them.
 type Postgres struct {
 	Recovery       bool          `json:"recovery"`
 	Connections    int           `json:"connections"`
