@@ -30,7 +30,7 @@ func newAdopter(r *Runner) *adopter {
 
 func (a *adopter) job() schedule.Job {
 	return schedule.Job{
-		Name: "resume interrupted operations", Every: 30 * time.Second,
+		Name: "resume interrupted operations", NoBackoff: true, Every: 30 * time.Second,
 		While: func() bool { return !a.n.World().ViewReadAt.IsZero() },
 		Sooner: func() time.Duration {
 			if a.hasOpen || len(a.unfinishedKinds()) > 0 || a.anyRuns() {
@@ -39,11 +39,9 @@ func (a *adopter) job() schedule.Job {
 			return 0
 		},
 		Run: func(ctx context.Context) error {
-			if err := a.runPass(ctx); err != nil { // a backoff would prolong an outage after the quorum returns
-				a.hasOpen = true
-				a.n.Log.Debug("cannot check for interrupted operations", "err", err)
-			}
-			return nil
+			err := a.runPass(ctx)
+			a.hasOpen = a.hasOpen || err != nil
+			return err
 		},
 	}
 }

@@ -29,8 +29,12 @@ type Job struct {
 	Sooner func() time.Duration
 	// WaitFirst delays the first run by at least half an interval. Otherwise the job runs as soon as it applies.
 	WaitFirst bool
-	// Run does the work once. After an error it is retried with a backoff, instead of at its interval. A check that has found a
-	// fault, or has reported its own failure as a condition, returns nil.
+	// Long marks work that grows with the data, or runs an operation. It needs stall limits of its own, and never counts as stuck.
+	Long bool
+	// NoBackoff keeps the interval after an error, for work that must resume as soon as an outage ends.
+	NoBackoff bool
+	// Run does the work once. After an error it is retried with a backoff, and lasting errors become a condition. A check that has
+	// found a fault, or has reported its own failure as a condition, returns nil.
 	Run func(context.Context) error
 	// Stop, if set, is called when the job no longer applies or the scheduler ends. It clears conditions and closes connections.
 	Stop func()
@@ -42,6 +46,8 @@ type Stats struct {
 	Runs, Errors uint64
 	Total        time.Duration // of the finished runs
 	Running      time.Duration // of the current run, or 0
+	Stalled      time.Duration // since the current run began or last called stall.Advance; 0 for a long job
+	Err          error         // of the last run, while the job applies
 }
 
 // Scheduler runs a fixed set of jobs. It is safe for concurrent use.

@@ -110,3 +110,11 @@ func TestHungJobDelaysNoOther(t *testing.T) {
 		}
 	})
 }
+
+func TestNoBackoffKeepsInterval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, Job{Name: "a", Every: time.Second, NoBackoff: true, Run: func(context.Context) error { return errors.New("broken") }})
+		time.Sleep(time.Minute)
+		requireRuns(t, s, 61)
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"pgha/internal/base/stall"
 	"pgha/internal/base/tick"
 )
 
@@ -27,9 +28,10 @@ type worker struct {
 	last    time.Time // when the last run ended
 	backoff time.Duration
 
-	mu      sync.Mutex
-	stats   Stats
-	started time.Time // of the current run, or zero
+	mu       sync.Mutex
+	stats    Stats
+	started  time.Time // of the current run, or zero
+	advanced time.Time // the last progress of that run
 }
 
 func (w *worker) loop(ctx context.Context) {
@@ -68,7 +70,7 @@ func (w *worker) isDue() bool {
 
 // untilDue returns the time until the next regular run or retry. A step of the wall clock does not change it.
 func (w *worker) untilDue() time.Duration {
-	if w.backoff > 0 {
+	if w.backoff > 0 && !w.job.NoBackoff {
 		return w.backoff - time.Since(w.last)
 	}
 	interval := w.job.Every
@@ -97,24 +99,33 @@ func (w *worker) untilNextCheck() time.Duration {
 func (w *worker) run(ctx context.Context) {
 	w.mu.Lock()
 	w.started = time.Now()
+	w.advanced = w.started
 	w.mu.Unlock()
-	err := w.job.Run(ctx)
+	err := w.job.Run(stall.OnProgress(ctx, w.noteProgress))
 	w.last = time.Now()
 	failed := err != nil && ctx.Err() == nil
 	if failed {
 		w.backoff = min(max(2*w.backoff, minBackoff), maxBackoff)
-		w.log.Debug("a job failed", "job", w.job.Name, "err", err, "retry", w.backoff)
+		w.log.Debug("a job failed", "job", w.job.Name, "err", err)
 	} else {
 		w.backoff = 0
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.stats.Runs++
+	w.stats.Err = nil
 	if failed {
 		w.stats.Errors++
+		w.stats.Err = err
 	}
 	w.stats.Total += w.last.Sub(w.started)
 	w.started = time.Time{}
+}
+
+func (w *worker) noteProgress() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.advanced = time.Now()
 }
 
 func (w *worker) stop() {
@@ -122,6 +133,9 @@ func (w *worker) stop() {
 		w.job.Stop()
 	}
 	w.applies = false
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.stats.Err = nil
 }
 
 func (w *worker) readStats() Stats {
@@ -131,6 +145,9 @@ func (w *worker) readStats() Stats {
 	stats.Name = w.job.Name
 	if !w.started.IsZero() {
 		stats.Running = time.Since(w.started)
+		if !w.job.Long {
+			stats.Stalled = time.Since(w.advanced)
+		}
 	}
 	return stats
 }

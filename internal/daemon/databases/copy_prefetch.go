@@ -32,7 +32,7 @@ var relationPath = regexp.MustCompile(`/\d+/\d+(\.\d+)?$`)
 
 // prefetchJob reads ahead of a member's copy. It ignores errors, which only make the copy slower.
 func (m *Manager) prefetchJob() schedule.Job {
-	return schedule.Job{Name: "read ahead of a copy", While: m.sendsCopy, Every: time.Second, Run: func(ctx context.Context) error {
+	run := func(ctx context.Context) error {
 		pid := m.findCopySender(ctx)
 		for finished := ""; pid != 0 && poll.Sleep(ctx, prefetchInterval); {
 			path, isRunning := openRelation(pid)
@@ -45,7 +45,8 @@ func (m *Manager) prefetchJob() schedule.Job {
 			}
 		}
 		return nil
-	}}
+	}
+	return schedule.Job{Name: "read ahead of a copy", Long: true, While: m.sendsCopy, Every: time.Second, Run: run}
 }
 
 func (m *Manager) sendsCopy() bool {

@@ -29,12 +29,9 @@ func (m *Manager) xminJob() schedule.Job {
 			clear(firstSeen)
 			return nil
 		}
-		if err := m.releaseStaleXmins(ctx, firstSeen, time.Now()); err != nil && ctx.Err() == nil {
-			m.n.Log.Warn("the slot of a disconnected replica may hold back vacuum", "err", err)
-		}
-		return nil
+		return m.releaseStaleXmins(ctx, firstSeen, time.Now())
 	}
-	return schedule.Job{Name: "release rows", Every: xminCheckInterval, WaitFirst: true, Run: run}
+	return schedule.Job{Name: "release rows", NoBackoff: true, Every: xminCheckInterval, WaitFirst: true, Run: run}
 }
 
 // releaseStaleXmins releases the xmin of slots that have held it for xminReleaseDelay. firstSeen is keyed by slot name.

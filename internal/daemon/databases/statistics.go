@@ -60,5 +60,5 @@ func (m *Manager) statisticsJob() schedule.Job {
 		}
 		return nil
 	}
-	return schedule.Job{Name: "refresh table statistics", While: due, Every: statisticsDelay, Run: run}
+	return schedule.Job{Name: "refresh table statistics", Long: true, While: due, Every: statisticsDelay, Run: run}
 }

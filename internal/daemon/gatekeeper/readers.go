@@ -54,7 +54,6 @@ type readerObservation struct {
 // readersJob moves the sessions of the read-only port from the primary back to a replica.
 func (k *Keeper) readersJob() schedule.Job {
 	var noneAt time.Time // when HAProxy last had no fallback reader
-	failed := false
 	run := func(ctx context.Context) error {
 		now := time.Now()
 		stats, err := k.host.Programs.Runtime.ShowStat(ctx)
@@ -66,13 +65,9 @@ func (k *Keeper) readersJob() schedule.Job {
 		if err == nil && !found {
 			noneAt = now
 		}
-		if err != nil && !failed && ctx.Err() == nil {
-			k.n.Log.Warn("sessions of the read-only port may stay on the primary", "err", err)
-		}
-		failed = err != nil
-		return nil
+		return err
 	}
-	return schedule.Job{Name: "return readers to a replica", Every: readerInterval, WaitFirst: true, Run: run}
+	return schedule.Job{Name: "return readers to a replica", NoBackoff: true, Every: readerInterval, WaitFirst: true, Run: run}
 }
 
 // replicaUpFor returns the longest time for which a replica has been accepting sessions. One whose last check failed does not count.

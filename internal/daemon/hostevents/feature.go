@@ -17,7 +17,7 @@ func (m *Manager) Feature(host Host) ops.Feature {
 		// There are two jobs, so that neither a slow request nor a switchover delays the other.
 		Jobs: []schedule.Job{
 			{Name: "poll host events", While: p.applies, Every: interval, Run: p.run},
-			{Name: "respond to host events", While: r.applies, Every: interval, WaitFirst: true, Run: r.run},
+			{Name: "respond to host events", Long: true, While: r.applies, Every: interval, WaitFirst: true, Run: r.run},
 		},
 		Report: func(_ context.Context, r *api.Report) { r.HostEvent = m.Current() },
 	}

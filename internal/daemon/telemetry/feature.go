@@ -25,6 +25,6 @@ func (t *Telemetry) Feature() ops.Feature {
 			node.Readers.Allow("GET "+api.PathHistory, t.historyHandler),
 			node.Operator.Allow("GET "+api.PathHistory, t.historyHandler),
 		},
-		Jobs: []schedule.Job{t.historyJob()}, DataJobs: []schedule.Job{t.workJob()},
+		Jobs: []schedule.Job{t.historyJob(), t.watchJob()}, DataJobs: []schedule.Job{t.workJob()},
 	}
 }

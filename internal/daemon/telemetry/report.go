@@ -53,7 +53,7 @@ func (t *Telemetry) BuildReport(ctx context.Context) api.Report {
 	r := api.Report{Name: t.Config.Name, Role: t.Config.Role, Version: api.Version, PID: os.Getpid(), At: time.Now(),
 		StatedAddr: t.Config.Address, Reaches: t.Peers.SteadilyReached(),
 		Started: t.parts.Started, Waiting: t.WaitReason(), Generation: t.Generations().Joined,
-		Conditions: slices.Concat(t.Conditions(), t.diskConditions(), t.Findings())}
+		Conditions: slices.Concat(t.Conditions(), t.diskConditions(), t.jobs.conditions(), t.Findings())}
 	if t.Config.Role == cluster.RoleData {
 		t.reportDataNode(ctx, &r)
 	}

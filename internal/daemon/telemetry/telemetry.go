@@ -59,6 +59,7 @@ type Telemetry struct {
 	reportCache reportCache // served to the other members
 	healthCache healthCache
 	history     history
+	jobs        jobWatch
 	recorder    eventRecorder
 	pids        map[string]int // of the children, by name
 	metricsOnce sync.Once

@@ -61,7 +61,7 @@ func (m *Manager) LoadState(ctx context.Context, store *cluster.Reader, w *node.
 // advanceJob starts and advances runs while this node is the primary.
 func (m *Manager) advanceJob(runner *ops.Runner) schedule.Job {
 	return schedule.Job{
-		Name: "run rolling maintenance", While: m.hasWork, Every: node.ReconcileInterval.Idle(), WaitFirst: true,
+		Name: "run rolling maintenance", Long: true, While: m.hasWork, Every: node.ReconcileInterval.Idle(), WaitFirst: true,
 		Sooner: func() time.Duration { return m.n.Pacer.Interval(node.ReconcileInterval) },
 		Run: func(ctx context.Context) error {
 			if err := m.advance(ctx, runner); err != nil && ctx.Err() == nil {

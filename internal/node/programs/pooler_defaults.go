@@ -23,10 +23,10 @@ func (m *Manager) RoleDefaultsJob() schedule.Job {
 		if err == nil {
 			applied = current
 		}
-		return nil // the next run tries again, and the health checks of both programs report the cause
+		return err
 	}
 	hasPooler := func() bool { return m.pooler.process.Load() != nil }
-	return schedule.Job{Name: "give pooled clients new defaults", While: hasPooler, Every: roleDefaultsInterval, Run: run}
+	return schedule.Job{Name: "give pooled clients new defaults", NoBackoff: true, While: hasPooler, Every: roleDefaultsInterval, Run: run}
 }
 
 // readRoleDefaults returns a checksum of the defaults of all roles and databases. A replica has them shortly after the primary.

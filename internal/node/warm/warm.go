@@ -122,7 +122,9 @@ func (w *Warmer) Job() schedule.Job {
 		world := w.n.World()
 		return !world.Settings.NoCacheWarming && world.View.Leader != w.n.Config.Name
 	}
-	return schedule.Job{Name: "warm the page cache", While: applies, Every: roundInterval, WaitFirst: true, Run: run, Stop: forget}
+	return schedule.Job{
+		Name: "warm the page cache", Long: true, While: applies, Every: roundInterval, WaitFirst: true, Run: run, Stop: forget,
+	}
 }
 
 // runRound compares all relation files with the primary's once. It returns [context.Canceled] if this node is not to be warmed.

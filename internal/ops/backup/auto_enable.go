@@ -29,7 +29,7 @@ func decideAutoEnable(s autoEnableState, now time.Time) bool {
 func (m *Manager) autoEnableJob(runner *ops.Runner, ownsGate func() bool) schedule.Job {
 	var attempts backupHistory
 	return schedule.Job{
-		Name: "turn on the default backups", While: func() bool { return !m.settings.isSet() && ownsGate() },
+		Name: "turn on the default backups", Long: true, While: func() bool { return !m.settings.isSet() && ownsGate() },
 		Every: pollInterval, WaitFirst: true,
 		Run: func(ctx context.Context) error {
 			m.autoEnable(ctx, runner, &attempts)

@@ -185,7 +185,7 @@ func (m *Manager) placementJob(ownsGate func() bool) schedule.Job {
 	var v storedSettings
 	var rev int64
 	return schedule.Job{
-		Name: "keep copies on both disks", Every: pollInterval, WaitFirst: true,
+		Name: "keep copies on both disks", Long: true, Every: pollInterval, WaitFirst: true,
 		While: func() bool {
 			v, rev = m.settings.get()
 			return v.On && !v.Paused && v.usesLocalRepos() && ownsGate()

@@ -72,7 +72,7 @@ func (m *Manager) backupJob(runner *ops.Runner, ownsGate func() bool) schedule.J
 	all := map[string]*repoState{}
 	var lastRun time.Time
 	return schedule.Job{
-		Name: "make backups", While: func() bool { return m.isArchiving() && ownsGate() }, Every: pollInterval, WaitFirst: true,
+		Name: "make backups", Long: true, While: func() bool { return m.isArchiving() && ownsGate() }, Every: pollInterval, WaitFirst: true,
 		Run: func(ctx context.Context) error {
 			now := time.Now()
 			if clockStep(lastRun, now).Abs() >= minClockStep {

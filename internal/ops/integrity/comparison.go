@@ -68,7 +68,7 @@ func comparisonJob(n *node.Node, isPrimary func() bool) schedule.Job {
 		plan.record(time.Since(started), isComplete)
 		return nil
 	}
-	return schedule.Job{Name: "compare the files", Every: minRetryDelay, WaitFirst: true, Run: compareIfDue}
+	return schedule.Job{Name: "compare the files", Long: true, Every: minRetryDelay, WaitFirst: true, Run: compareIfDue}
 }
 
 // compareFiles waits for this node and a second one. It leaves a damaged node to the verification, which is then daily.

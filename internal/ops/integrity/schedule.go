@@ -54,7 +54,7 @@ func verificationJob(n *node.Node, isPrimary func() bool) schedule.Job {
 		return nil
 	}
 	return schedule.Job{
-		Name: "verify the data", While: isPrimary, Every: scheduleInterval, WaitFirst: true, Run: verifyIfDue,
+		Name: "verify the data", Long: true, While: isPrimary, Every: scheduleInterval, WaitFirst: true, Run: verifyIfDue,
 		Stop: func() { attempted = nil },
 	}
 }

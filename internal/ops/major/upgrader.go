@@ -99,7 +99,7 @@ func (u *Upgrader) registerTasks() {
 // phaseJob advances the phases that need no operator, while this node owns the gate.
 func (u *Upgrader) phaseJob() schedule.Job {
 	return schedule.Job{
-		Name: "carry on a major upgrade", While: u.isUnattended, Every: time.Second,
+		Name: "carry on a major upgrade", Long: true, While: u.isUnattended, Every: time.Second,
 		Run: func(ctx context.Context) error {
 			err := u.advancePhase(ctx)
 			if errors.Is(err, cluster.ErrConflict) {
@@ -115,7 +115,7 @@ func (u *Upgrader) phaseJob() schedule.Job {
 // postUpgradeJob does the slow work on the new primary, beside the phases.
 func (u *Upgrader) postUpgradeJob() schedule.Job {
 	return schedule.Job{
-		Name: "analyze after a major upgrade", While: u.servesNewVersion, Every: time.Second,
+		Name: "analyze after a major upgrade", Long: true, While: u.servesNewVersion, Every: time.Second,
 		Run: func(ctx context.Context) error {
 			u.n.ProblemContext(ctx, api.CodeMajorUpgradeAnalyze, u.runPostUpgrade(ctx))
 			return nil

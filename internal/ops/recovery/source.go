@@ -34,7 +34,7 @@ func (r *Recovery) sourcePremises() sourcePremises {
 func (r *Recovery) sourceJob() schedule.Job {
 	applies := func() bool { return !r.World().ViewFresh || !r.host.SelfFence.CanServe() }
 	return schedule.Job{
-		Name: "examine the node for a recovery", While: applies, Every: time.Hour,
+		Name: "examine the node for a recovery", Long: true, While: applies, Every: time.Hour,
 		Sooner: func() time.Duration {
 			if generations := r.Generations(); r.host.SelfFence.Removal() != nil || generations.Newest.ID != generations.Joined.ID {
 				return 0 // a former member may stay up for months

@@ -44,7 +44,7 @@ func (s *scratchServer) checkIntegrity(ctx context.Context, c api.RestoreCheck, 
 func (m *Manager) checkJob(runner *ops.Runner) schedule.Job {
 	checks := check.Schedule{Node: m.n, Runner: runner, Operation: checkOperation, OwnsGate: m.host.OwnsGate}
 	return schedule.Job{
-		Name: "check that backups can be restored", While: m.archivesWAL, Every: schedulerInterval, WaitFirst: true,
+		Name: "check that backups can be restored", Long: true, While: m.archivesWAL, Every: schedulerInterval, WaitFirst: true,
 		Run: func(ctx context.Context) error {
 			checks.RunIfDue(ctx)
 			return nil
@@ -60,7 +60,7 @@ func (m *Manager) archivesWAL() bool {
 
 func (m *Manager) checkCleanupJob() schedule.Job {
 	return schedule.Job{
-		Name: "clean up after a restore check", Every: schedulerInterval, WaitFirst: true,
+		Name: "clean up after a restore check", Long: true, Every: schedulerInterval, WaitFirst: true,
 		While: func() bool { return len(m.n.ProblemsOf(api.CodeScratchServers)) > 0 },
 		Run: func(ctx context.Context) error {
 			m.cleanUpCheck(ctx)

@@ -108,7 +108,7 @@ func (state restoreState) undoStatus() *api.Undo {
 func (m *Manager) formerDataJob() schedule.Job {
 	var watch formerDataWatch
 	return schedule.Job{
-		Name: "remove what restores have moved aside", Every: schedulerInterval, WaitFirst: true,
+		Name: "remove what restores have moved aside", Long: true, Every: schedulerInterval, WaitFirst: true,
 		While: func() bool {
 			state := m.state.Cached()
 			return state != nil && len(state.formerDataOn(m.n.Config.Name)) > 0

@@ -32,7 +32,7 @@ type judgedReplay struct {
 
 func (w *aheadWatch) job() schedule.Job {
 	return schedule.Job{
-		Name: "find replicas with lost commits", While: func() bool { return w.primaryTimeline() != 0 },
+		Name: "find replicas with lost commits", Long: true, While: func() bool { return w.primaryTimeline() != 0 },
 		Every: aheadInterval, WaitFirst: true, Run: w.run,
 		Stop: func() {
 			w.judged = nil

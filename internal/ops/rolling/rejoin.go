@@ -47,7 +47,7 @@ func rejoinJob(n *node.Node, runner *ops.Runner, primaryTimeline func() int) sch
 		return nil
 	}
 	return schedule.Job{
-		Name: "copy the data to a former site", While: func() bool { return cluster.HasSites(n.World().Members) },
+		Name: "copy the data to a former site", Long: true, While: func() bool { return cluster.HasSites(n.World().Members) },
 		Every: rejoinInterval, WaitFirst: true, Run: rejoinOne,
 	}
 }

@@ -256,7 +256,7 @@ func plannedJob(n *node.Node, runner *ops.Runner, isPrimary func() bool) schedul
 		return nil
 	}
 	return schedule.Job{
-		Name: "carry out switchovers", While: func() bool { return n.World().Planned != nil },
+		Name: "carry out switchovers", Long: true, While: func() bool { return n.World().Planned != nil },
 		Every: scheduleCheckInterval, WaitFirst: true, Run: executeIfDue,
 	}
 }
