@@ -67,7 +67,7 @@ func isWorse(c, than api.Condition) bool {
 // covers reports whether the message about a cause stands for p too: p began soon after it, or belongs to the recovery. What
 // begins in between may have another cause.
 func (h history) covers(p problem, problems map[string]problem, o observation) bool {
-	if isOutage(p.Condition) {
+	if isOutage(p.Condition) || p.IsFinding() { // a finding names the application that must change
 		return false
 	}
 	beganNear := func(at time.Time) bool { return p.first.Sub(at).Abs() < problemDelay }

@@ -25,6 +25,7 @@ func TestIncidents(t *testing.T) {
 	behind, outage := raise(api.CodeReplicaNotInSync, "n2"), raise(api.CodeNoPrimary, "")
 	atRisk, uncovered := raise(api.CodeCommitsAtRisk, ""), raise(api.CodeNodeLossUncovered, "n1")
 	witness, remote := raise(api.CodeMemberUnreachable, "witness"), raise(api.CodeMemberUnreachable, "r1")
+	full, largestUser := raise(api.CodeConnectionsExhausted, "n1"), raise(api.CodeConnectionsHigh, "n1")
 	from := func(start time.Duration, changes ...change) change { return during(start, week, changes...) }
 	powerCut := from(0, during(0, 10*m, down), during(10*m, 11*m, stopped), during(11*m, 14*m, behind),
 		during(10*s, 14*m, atRisk, uncovered))
@@ -48,6 +49,7 @@ func TestIncidents(t *testing.T) {
 		"soon after":          {[]change{down, from(3*m, atRisk)}, "PROBLEM@2m0s"},
 		"long after":          {[]change{down, from(30*m, atRisk)}, "PROBLEM@2m0s PROBLEM@32m0s"},
 		"worse than cause":    {[]change{behind, from(3*m, atRisk)}, "PROBLEM@2m0s PROBLEM@5m0s"},
+		"finding follows":     {[]change{full, from(3*m, largestUser)}, "PROBLEM@2m0s PROBLEM@5m0s"},
 		"outage follows":      {[]change{down, from(3*m, outage)}, "PROBLEM@2m0s PROBLEM@3m30s"},
 		"no failover":         {[]change{during(0, 5*m, down, outage), during(5*m, 330*s, behind)}, "PROBLEM@30s RESOLVED@5m40s"},
 		"manual failover":     {[]change{down, during(0, 9*m, outage), from(9*m, atRisk, uncovered)}, "PROBLEM@30s RESOLVED@9m50s"},
