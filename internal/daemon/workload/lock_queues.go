@@ -15,7 +15,7 @@ import (
 
 const (
 	lockQueueAfter = time.Minute
-	// queueGap is how long a queue keeps its age while it is not seen, as between two blockers.
+	// queueGap is how long a queue keeps its age while it is not seen, as between two blockers. Momentary waits bridge no gap.
 	queueGap = 3 * sessionInterval
 
 	// The awaited lock or a tuple lock names the table. A wait for a unique key or for a row's newer version has neither, and then the
@@ -70,7 +70,7 @@ func (c *sessionCheck) findQueues(ctx context.Context, sessions []activity.Sessi
 		}
 	}
 	for subject, q := range c.queues {
-		if _, lasts := current[subject]; !lasts && now.Sub(q.last) < queueGap {
+		if _, lasts := current[subject]; !lasts && now.Sub(q.last) < queueGap && q.longestWait >= time.Second {
 			q.slow = nil // these sessions may begin other transactions
 			current[subject] = q
 		}

@@ -39,7 +39,8 @@ func TestCrashHistory(t *testing.T) {
 	}
 }
 
-// Each character is one run with new sessions: s has a slow blocker, and q a quick one. ! marks a finding.
+// Each character is one run with new sessions: q has a quick blocker, s a slow one, and m a slow one with a momentary wait.
+// ! marks a finding.
 func TestAgeOfLockQueue(t *testing.T) {
 	noSlot := func(context.Context, func(*pgx.Conn) error) error { return errors.New("too many clients") }
 	for runs, want := range map[string]string{
@@ -47,13 +48,15 @@ func TestAgeOfLockQueue(t *testing.T) {
 		"qqqqqqqqq": ".........",
 		"sssqqssss": "......!!!",
 		"sssqqqsss": ".........",
+		"mqmqmqmqm": ".........",
+		"mmmmmmmmm": "......!!!",
 	} {
 		check, now, got := &sessionCheck{server: server{read: noSlot}}, time.Now(), ""
 		check.local.Timeout = visitTimeout
 		for i, run := range runs {
 			sessions := []activity.Session{
-				{PID: 100 + i, Database: "app", Blocks: 1, Seconds: map[rune]float64{'s': 12, 'q': 0.1}[run]},
-				{PID: 200 + i, Type: "client backend", Depth: 1},
+				{PID: 100 + i, Database: "app", Blocks: 1, Seconds: map[rune]float64{'s': 12, 'm': 12, 'q': 0.1}[run]},
+				{PID: 200 + i, Type: "client backend", Depth: 1, LockWaitSeconds: map[rune]float64{'s': 2}[run]},
 			}
 			got += []string{".", "!"}[len(check.findQueues(t.Context(), sessions, now))]
 			now = now.Add(sessionInterval)
