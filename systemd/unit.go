@@ -61,7 +61,7 @@ func UnitText(u Unit) ([]byte, error) {
 }
 
 // Install writes and enables the unit without starting it, and calls KeepNeedrestartAway. On a data node it also
-// excludes the cluster's packages from automatic updates. It is idempotent and returns ErrNoSystemd without systemd.
+// excludes the cluster's packages from automatic updates, and hooks into apt. It is idempotent and returns ErrNoSystemd without systemd.
 func Install(ctx context.Context, u Unit) error {
 	text, err := UnitText(u)
 	if err != nil {
@@ -75,7 +75,7 @@ func Install(ctx context.Context, u Unit) error {
 			return err
 		}
 		if !u.Witness {
-			if err := apt.WriteUpdateExclusions(); err != nil {
+			if err := errors.Join(apt.WriteUpdateExclusions(), apt.WriteHook(u.Binary)); err != nil {
 				return err
 			}
 		}
@@ -102,7 +102,7 @@ func enableUnit(ctx context.Context, conn *dbus.Conn, unit string) error {
 // ErrNoSystemd without systemd.
 func Uninstall(ctx context.Context) error {
 	return withConn(ctx, func(conn *dbus.Conn) error {
-		if err := errors.Join(LetNeedrestart(), apt.RemoveUpdateExclusions()); err != nil {
+		if err := errors.Join(LetNeedrestart(), apt.RemoveUpdateExclusions(), apt.RemoveHook()); err != nil {
 			return err
 		}
 		return removeUnit(ctx, conn, UnitName, UnitPath)

@@ -2,10 +2,14 @@ package main
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"os"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"pgha/internal/base/apt"
 	"pgha/internal/model/config"
 	"pgha/internal/node/programs"
 )
@@ -19,7 +23,32 @@ func hostTaskCommand() *cli.Command {
 			if !c.Args().Present() {
 				return errors.New("host-task is for the daemon alone: it needs a task")
 			}
+			if c.Args().First() == apt.HookTask {
+				return runAptHook(c)
+			}
 			return programs.RunHostTask(c.Context, config.DefaultPaths(), c.Args().First(), c.Args().Tail(), os.Stdout)
 		}),
 	}
+}
+
+// runAptHook prints to standard output, because apt's configuration discards the errors of a pgha without this task.
+func runAptHook(c *cli.Context) error {
+	input, err := io.ReadAll(os.Stdin)
+	if err != nil {
+		return err
+	}
+	next := apt.ParseInstallation(string(input))
+	next.Asks = next.Asks && isTerminal(os.Stdout)
+	verdict := make(chan error, 1)
+	go func() { verdict <- programs.CheckInstallation(c.Context, config.DefaultPaths(), next, os.Stdout) }()
+	select {
+	case err = <-verdict:
+	case <-time.After(2 * programs.StartTimeout): // a hung data disk must not block apt
+		fmt.Fprintln(os.Stdout, "pgha: warning: the packages could not be checked in time")
+	}
+	if err != nil {
+		fmt.Fprintf(os.Stdout, "pgha: nothing is installed, because %v\n", err)
+		return exitError{code: apt.HookRefusal}
+	}
+	return nil
 }

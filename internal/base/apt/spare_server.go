@@ -35,10 +35,14 @@ func CheckSparesPrimary(ctx context.Context, major int, packages []string) error
 // replacedServerPackages returns the installed packages of a major version that a simulation of apt-get upgrades.
 func replacedServerPackages(simulation string, major int) (names []string) {
 	for _, line := range upgradableRE.FindAllStringSubmatch(simulation, -1) {
-		m := packageMajorRE.FindStringSubmatch(line[1])
-		if m != nil && m[1] == strconv.Itoa(major) && !strings.HasPrefix(line[1], "postgresql-doc-") {
+		if isServerPackage(line[1], major) {
 			names = append(names, line[1])
 		}
 	}
 	return names
+}
+
+func isServerPackage(name string, major int) bool {
+	m := packageMajorRE.FindStringSubmatch(name)
+	return m != nil && m[1] == strconv.Itoa(major) && !strings.HasPrefix(name, "postgresql-doc-")
 }

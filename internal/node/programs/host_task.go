@@ -184,7 +184,7 @@ func UpdateUnit(ctx context.Context, n *node.Node, binary string) error {
 		return err
 	}
 	text, err := systemd.UnitText(u)
-	current := string(text) == string(old) && systemd.NeedrestartKept() && (u.Witness || apt.HasUpdateExclusions())
+	current := string(text) == string(old) && systemd.NeedrestartKept() && (u.Witness || apt.HasUpdateExclusions() && apt.HasHook())
 	if err != nil || current {
 		return err
 	}
