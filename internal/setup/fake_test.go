@@ -92,6 +92,7 @@ func (h *fakeHost) fakeSystem() system {
 			must.Succeed(h.t, err)
 			return cluster.JoinResponse{}, h.call("join")
 		},
+		ensurePostgresUID: func(_ context.Context, uid uint32) error { return h.call(fmt.Sprint("uid", uid)) },
 		resetSteps: func(config.Paths, string, bool) (steps []install.Step) {
 			for _, name := range []string{"stop", "move"} {
 				steps = append(steps, install.Step{Name: name, Run: func(context.Context) error { return h.call(name) }})

@@ -116,7 +116,7 @@ func (s *Setup) joinCluster(ctx context.Context, o JoinOptions, tok cluster.Toke
 	if err := s.sys.checkJoin(ctx, tok, j.PreflightRequest, retry); err != nil {
 		return err
 	}
-	src := dataSource{major: j.PGMajor(), resume: interrupted != nil, extensions: j.ExtensionPackages}
+	src := dataSource{major: j.PGMajor(), resume: interrupted != nil, extensions: j.ExtensionPackages, repositoryUID: j.RepositoryUID}
 	if err := s.prepareHost(ctx, &cfg, src); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"context"
 	"io"
 	"strings"
 	"testing"
@@ -64,6 +65,23 @@ func TestJoinFailure(t *testing.T) {
 				t.Errorf("state kept: %t", h.hasState())
 			}
 		})
+	}
+}
+
+// The user must exist before the packages create it.
+func TestJoinAdoptsRepositoryUID(t *testing.T) {
+	for _, taken := range []error{nil, errInjected} {
+		h, tok := newFakeHost(t), witnessToken()
+		tok.Role = cluster.RoleData
+		h.sys.checkJoin = func(_ context.Context, _ cluster.Token, build joinRequestFunc, _ cluster.JoinOptions) error {
+			_, err := build(cluster.Hello{RepositoryUID: 102})
+			return err
+		}
+		h.fail["uid102"], h.fail["install"] = taken, io.EOF
+		h.expect(h.Join(t.Context(), JoinOptions{NodeOptions: localNode, Role: cluster.RoleData}, tok), "EOF", "confirm uid102 install")
+		if strings.Contains(h.output, "warning: the backups belong to UID 102") != (taken != nil) {
+			t.Errorf("after %v: %s", taken, h.output)
+		}
 	}
 }
 

@@ -26,7 +26,8 @@ type dataSource struct {
 	create bool   // the cluster is new
 	resume bool   // an interrupted attempt may have left files in the data directory
 
-	extensions []string // the setting extension_packages
+	extensions    []string // the setting extension_packages
+	repositoryUID uint32   // owns the backups in a shared directory; 0 without one
 }
 
 // prepareHost asks for confirmation once, installs missing packages, stops competing services, and checks that the node's ports and
@@ -57,6 +58,7 @@ func (s *Setup) prepareHost(ctx context.Context, cfg *config.File, src dataSourc
 			return err
 		}
 	}
+	s.adoptRepositoryUID(ctx, src.repositoryUID)
 	if len(missing) > 0 {
 		s.Progress("installing %s (this can take a few minutes)", PackageNames(missing))
 		if err := s.sys.installPackages(&packages, ctx, io.Discard); err != nil { // the error includes apt's last lines

@@ -136,7 +136,9 @@ func (r *restoreRun) ensurePgBackRest(ctx context.Context) error {
 	if err := r.Confirm("Reading the backup repository requires pgBackRest. Install it?"); err != nil {
 		return err
 	}
-	r.createRepositoryOwner(ctx)
+	if uid, ok := repositoryOwner(r.Key.Store, r.Key.ClusterID); ok {
+		r.adoptRepositoryUID(ctx, uid)
+	}
 	r.Progress("installing pgbackrest")
 	if err := os.MkdirAll(r.Paths.Lib, 0o711); err != nil { // for the record of the package's disabled service
 		return fmt.Errorf("create state directory: %w", err)

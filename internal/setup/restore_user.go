@@ -2,6 +2,8 @@ package setup
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -11,17 +13,34 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// createRepositoryOwner creates the user postgres with the UID that owns a directory repository, which no other user can read.
-// The package would take the next free UID, which depends on the order of installation. Existing users stay unchanged.
-func (r *restoreRun) createRepositoryOwner(ctx context.Context) {
-	uid, ok := repositoryOwner(r.Key.Store, r.Key.ClusterID)
-	if !ok || !host.IsUserFree(patroni.OSUser, uid) {
+// adoptRepositoryUID creates the user postgres with the UID that owns a directory repository, which no other user can read.
+// The package would take the next free UID, which depends on the order of installation. A failure is only a warning, because the share
+// may admit any UID. 0 means that there is no such owner.
+func (s *Setup) adoptRepositoryUID(ctx context.Context, uid uint32) {
+	if uid == 0 {
 		return
 	}
-	r.Progress("creating the user %s with UID %d, which owns the backups", patroni.OSUser, uid)
-	if err := host.CreatePostgresUser(ctx, uid); err != nil {
-		r.Progress("warning: %s", err) // the package creates the user instead, and the share may admit any UID
+	if err := s.sys.ensurePostgresUID(ctx, uid); err != nil {
+		s.Progress("warning: the backups belong to UID %d, so this node cannot use them on NFS (%v): "+
+			"see pgha help the-uid-on-a-shared-directory", uid, err)
+		return
 	}
+	s.Progress("using the user %s with UID %d, which owns the backups", patroni.OSUser, uid)
+}
+
+// ensurePostgresUID leaves existing users unchanged.
+func ensurePostgresUID(ctx context.Context, uid uint32) error {
+	if host.IsUserFree(patroni.OSUser, uid) {
+		return host.CreatePostgresUser(ctx, uid)
+	}
+	existing, err := host.Credential(patroni.OSUser)
+	switch {
+	case err != nil:
+		return errors.New("another user has that UID here")
+	case existing.Uid != uid:
+		return fmt.Errorf("%s has UID %d here", patroni.OSUser, existing.Uid)
+	}
+	return nil
 }
 
 // repositoryOwner returns the UID that owns a cluster's backups, if they are in a directory.

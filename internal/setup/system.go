@@ -46,6 +46,8 @@ type system struct {
 		...func(*config.State) error) (config.State, error)
 	checkJoin func(context.Context, cluster.Token, joinRequestFunc, cluster.JoinOptions) error
 	join      func(context.Context, cluster.Token, joinRequestFunc, cluster.JoinOptions) (cluster.JoinResponse, error)
+
+	ensurePostgresUID func(ctx context.Context, uid uint32) error
 }
 
 type joinRequestFunc = func(cluster.Hello) (cluster.JoinRequest, error)
@@ -59,7 +61,7 @@ var localSystem = system{
 	choosePostgres: install.ChoosePostgres, checkPatroni: install.CheckPatroni,
 	disableUnits: systemd.Quiesce, restoreUnits: systemd.Restore, unitState: systemd.State, startUnit: startUnit, resetSteps: resetSteps,
 	probeHosts: install.Discovery.Probe, prepareInit: install.PrepareInit, checkJoin: cluster.CheckJoin, join: cluster.Join,
-	planUFW: ufw.Host.Plan, clockUnsynced: isClockUnsynchronized,
+	planUFW: ufw.Host.Plan, clockUnsynced: isClockUnsynchronized, ensurePostgresUID: ensurePostgresUID,
 }
 
 // isClockUnsynchronized reports whether the kernel says that no time service keeps the clock.

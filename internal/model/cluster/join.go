@@ -41,6 +41,8 @@ type Hello struct {
 	APIAddr string `json:"api_addr,omitempty"`
 	// ExtensionPackages is the setting of that name.
 	ExtensionPackages []string `json:"extension_packages,omitempty"`
+	// RepositoryUID is this member's UID of postgres if the backups are in a shared directory, and otherwise 0.
+	RepositoryUID uint32 `json:"repository_uid,omitempty"`
 	// Waiting means that the host is not a member yet and is waiting for the cluster's bootstrap.
 	Waiting bool `json:"waiting,omitempty"`
 	// CallerName is the name of the member that has the caller's address.

@@ -63,6 +63,7 @@ type Server struct {
 	KnownMembers func() []Member
 	// ExtensionPackages, if set, returns the last known value of that setting.
 	ExtensionPackages func() []string
+	RepositoryUID     func() uint32    // optional; see [Hello]
 	Now               func() time.Time // optional
 	Log               *slog.Logger     // optional
 
@@ -97,6 +98,9 @@ func (s *Server) HelloFor(ctx context.Context, remote netip.Addr, id string, non
 	h := s.Hello()
 	if s.ExtensionPackages != nil {
 		h.ExtensionPackages = s.ExtensionPackages()
+	}
+	if s.RepositoryUID != nil {
+		h.RepositoryUID = s.RepositoryUID()
 	}
 	if s.KnownMembers != nil {
 		for _, m := range s.KnownMembers() {

@@ -174,6 +174,7 @@ func (j *Joiner) SetConfig(cfg config.File) { j.cfg = cfg }
 // Joiner holds the state of a join in progress, from the request to the response.
 type Joiner struct {
 	ExtensionPackages []string // the cluster's, as recorded by PreflightRequest
+	RepositoryUID     uint32   // likewise
 
 	paths config.Paths
 	cfg   config.File
@@ -199,7 +200,7 @@ func NewJoiner(p config.Paths, cfg config.File, tok cluster.Token, sans []string
 func (j *Joiner) PreflightRequest(h cluster.Hello) (cluster.JoinRequest, error) {
 	req := j.baseRequest()
 	if j.cfg.Role == cluster.RoleData {
-		j.major, j.ExtensionPackages = h.PGMajor, h.ExtensionPackages
+		j.major, j.ExtensionPackages, j.RepositoryUID = h.PGMajor, h.ExtensionPackages, h.RepositoryUID
 		if req.PGMajor == 0 {
 			req.PGMajor = h.PGMajor
 		}

@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbackrest"
 )
 
 const slotQueryTimeout = 5 * time.Second
@@ -65,12 +67,26 @@ func (m *Manager) serveJoin(w http.ResponseWriter, r *http.Request) {
 		}
 		if m.n.EncryptionKey != nil {
 			m.server.CA, m.server.Trust = m.host.CA, m.n.PKI.TrustPEM
+			m.server.RepositoryUID = m.repositoryUID
 			m.server.Key = func() (cluster.SealingKey, error) { return *m.n.EncryptionKey, nil }
 		}
 	}
 	h := m.server.Handler()
 	m.mu.Unlock()
 	h.ServeHTTP(w, r)
+}
+
+// repositoryUID returns [cluster.Hello.RepositoryUID].
+func (m *Manager) repositoryUID() uint32 {
+	backups := m.n.World().Backups
+	if backups == nil || !backups.On {
+		return 0
+	}
+	if store, err := pgbackrest.ParseStore(backups.Store); err != nil || store.Kind != pgbackrest.Directory {
+		return 0
+	}
+	owner, _ := host.Credential(patroni.OSUser) // zero after an error
+	return owner.Uid
 }
 
 // checkJoin returns an error if a new member cannot join. It runs before any change.
