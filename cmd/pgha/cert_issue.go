@@ -66,6 +66,7 @@ func issueCert(c *cli.Context) error {
 	}
 	result := map[string]any{"user": req.User, "directory": dir, "not_after": cert.NotAfter}
 	return outputResult(c, result, `The certificate of user %q is in %s. It expires on %s and is not renewed automatically.
+Before that date, pgha status shows a warning.
 Copy the files to ~/.postgresql of the application's account, where psql and JDBC find them, or name them:
 
     psql:  sslmode=verify-full sslrootcert=root.crt sslcert=postgresql.crt sslkey=postgresql.key

@@ -8,7 +8,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"pgha/api"
+	"pgha/internal/model/cluster"
 	"pgha/tests/clustertest"
 )
 
@@ -24,7 +27,13 @@ func testClientCertificate(t *testing.T, c *clustertest.Cluster) {
 	for user, reason := range map[string]string{"missing": "no user", "boss": "SUPERUSER", "patroni": "belongs to"} {
 		c.MustFail(t, replica, []string{"cert", "issue", "--out", out, user}, reason)
 	}
+	recordExpiringCertificate(t, c)
+	c.AwaitStatus(t, replica, "the warning", func(s api.Status) bool {
+		found := s.Conditions.With(api.CodeClientCertExpiring)
+		return len(found) == 1 && found[0].Subject == "clerk"
+	})
 	c.MustRun(t, replica, "cert", "issue", "--out", out, "clerk")
+	c.AwaitStatus(t, replica, "the end of the warning", func(s api.Status) bool { return !s.Conditions.Has(api.CodeClientCertExpiring) })
 	dir := c.Host(replica).Path(out)
 	defer func() { _ = os.RemoveAll(dir) }()
 	c.MustFail(t, replica, []string{"cert", "issue", "--out", out, "clerk"}, "exists")
@@ -53,4 +62,13 @@ func testClientCertificate(t *testing.T, c *clustertest.Cluster) {
 		expect("certificate authentication failed", "psql", url(user, "key"), "-XAtc")
 	}
 	expect(`user "rewinder"`, "psql", url("rewinder", "key"), "-XAtc") // without HAProxy, the client's address is refused first
+}
+
+// recordExpiringCertificate stores what pgha cert issue would have stored a year ago.
+func recordExpiringCertificate(t *testing.T, c *clustertest.Cluster) {
+	key := cluster.NewStore(nil, c.AwaitHealthy(t).ClusterID).Prefix() + "client-certificates"
+	value := fmt.Sprintf(`{"clerk": {"issued": %q, "not_after": %q}}`,
+		time.Now().AddDate(-1, 0, 7).Format(time.RFC3339), time.Now().AddDate(0, 0, 7).Format(time.RFC3339))
+	_, err := c.EtcdClient(t, "n1").Put(clustertest.Within(t, clustertest.Timeout), key, value)
+	clustertest.Must(t, err)
 }

@@ -105,6 +105,9 @@ func (m *Manager) issueClientCert(ctx context.Context, _ *node.Node, o *ops.Run,
 		return api.ClientCert{}, err
 	}
 	m.Event(api.EventSecrets, "", o.Actor(), "user %q got a client certificate that expires on %s", req.User, expiry.Format(time.DateOnly))
+	if err := m.recordClientCert(ctx, req.User, validity{Issued: time.Now().UTC(), NotAfter: expiry}); err != nil {
+		o.Report("warning: pgha cannot remind you of this certificate's expiry: %v", err)
+	}
 	w := m.World()
 	if w.Settings.Pooler != "" {
 		o.Report("the pooler is on and accepts no client certificates: connect to direct_port, see pgha help pooler")

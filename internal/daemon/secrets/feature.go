@@ -27,10 +27,16 @@ func (m *Manager) Feature(runner *ops.Runner, isPrimary func() bool) ops.Feature
 			node.Operator.Allow("POST "+pathCertificates, m.renewHandler),
 			node.Operator.Allow("GET "+pathCertificates, m.certsHandler),
 		},
-		Tasks:    m.registerTasks,
-		DataJobs: []schedule.Job{m.autoRotationJob(runner, isPrimary), passwordExpiryJob(m.Node, isPrimary)},
+		Tasks: m.registerTasks,
+		DataJobs: []schedule.Job{
+			m.autoRotationJob(runner, isPrimary), passwordExpiryJob(m.Node, isPrimary), m.clientCertExpiryJob(isPrimary),
+		},
+		Keys: []string{keyClientCerts},
 		Load: func(ctx context.Context, store *cluster.Reader, w *node.World) error {
 			if err := m.readSecrets(ctx, store, w); err != nil {
+				return err
+			}
+			if _, err := m.clientCerts.Read(ctx, store); err != nil {
 				return err
 			}
 			return m.ReadRotationState(ctx, store, w)

@@ -16,6 +16,7 @@ import (
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
+	"pgha/internal/ops"
 )
 
 // Host holds the dependencies that the daemon provides.
@@ -38,9 +39,12 @@ type Manager struct {
 
 	postgresTrust []byte // the reconciler's cache of PostgreSQL's ssl_ca_file
 	server        serverCertState
+	clientCerts   *ops.StoredState[clientCerts]
 
 	mu sync.Mutex
 }
 
 // New returns the Manager of a node.
-func New(n *node.Node, host Host) *Manager { return &Manager{Node: n, host: host} }
+func New(n *node.Node, host Host) *Manager {
+	return &Manager{Node: n, host: host, clientCerts: ops.NewStoredState[clientCerts](n, keyClientCerts, "the client certificates")}
+}
