@@ -243,8 +243,7 @@ func postgresServerRules() []Rule {
 		{
 			ID: "pg-checksums", Title: "Data checksums are enabled", Profile: Server,
 			Why: "corruption is detected before the last good backup expires", Refs: postgresRefs("1.3.3"),
-			// Until all nodes have checksums, pg_rewind leaves pages that PostgreSQL rejects.
-			Risk:  "nothing is changed: run pg_checksums --enable on one stopped replica, start it, pgha switchover to it, and pgha reinit every other data node at once (pgha help checksums)",
+			Risk:  "nothing is changed: run pg_checksums --enable on one stopped replica, start it, pgha switchover to it, and pgha reinit every other data node (pgha help checksums)",
 			Items: settingsProbe("checksums", "on", Parameter{Name: "data_checksums", OK: oneOf("on")}),
 		},
 		{

@@ -53,6 +53,8 @@ type Facts struct {
 	NoCommits bool // the node's WAL has no commit after the fork
 	WALHole   bool // the node's pages may be ahead of its readable WAL
 	Ahead     bool // the node has replayed WAL that the primary has lost
+	// LacksChecksums means that only the primary has data checksums. A rewind would turn them on for pages that have none.
+	LacksChecksums bool
 	// Held means that the primary has lacked rows, or may have, since the node last followed it.
 	Held bool
 	// OtherSource means that the data in use was copied from another primary than the one for which this data was given up.
@@ -132,6 +134,9 @@ func decideReinit(f Facts) Verdict {
 // The node's own damage does not count, because other tables may be intact only there.
 func decideRejoin(f Facts) Verdict {
 	doubt := f.doubt()
+	if doubt == "" && f.LacksChecksums {
+		doubt = f.Node + " lacks the data checksums of the primary, so a rewind would make its pages invalid"
+	}
 	switch {
 	case f.PrimaryData.NeedsCopy():
 		return f.stayForDamage()

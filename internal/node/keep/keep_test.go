@@ -37,6 +37,7 @@ func TestDecide(t *testing.T) {
 		"held":                    {Facts{Held: true, NoCommits: true, Restored: true}, doubtful},
 		"away during a repair":    {Facts{PrimaryData: api.DataState{MayLackMore: true}}, doubtful},
 		"a hole in its WAL":       {Facts{WALHole: true}, doubtful},
+		"without checksums":       {Facts{LacksChecksums: true}, doubtful},
 		"ahead":                   {Facts{Ahead: true}, answers{MoveAside, MoveAside, MoveAside, Stay, Delete, Delete}},
 		"another source":          {Facts{OtherSource: true}, answers{Rewind, Replace, MoveAside, Delete, Stay, Delete}},
 		"unnamed damage":          {Facts{PrimaryData: api.DataState{Reported: "a wrong checksum"}}, invalid},

@@ -54,6 +54,11 @@ func (g *RewindGuard) Answer(ctx context.Context, query url.Values) (keep.Verdic
 	if err := g.addFacts(ctx, &q); err != nil {
 		return keep.Verdict{}, err
 	}
+	if keep.Decide(q.Facts).Action == keep.Rewind {
+		if err := g.addChecksums(ctx, &q); err != nil {
+			return keep.Verdict{}, err
+		}
+	}
 	isRestored := q.Restored || g.n.World().Restoring != nil
 	if keep.Decide(q.Facts).Action == keep.Rewind && !isRestored && min(q.fork, q.end) != 0 {
 		if err := g.addComparison(ctx, &q); err != nil {
