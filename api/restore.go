@@ -84,6 +84,8 @@ type RestoreRequest struct {
 	Undo bool `json:"undo,omitempty"`
 	// Discard overwrites the current data, for when there is no space for a second copy.
 	Discard bool `json:"discard,omitempty"`
+	// Offline stops PostgreSQL before the copy, so that no commit succeeds that the restore then discards.
+	Offline bool `json:"offline,omitzero"`
 	// Asked is when the operator issued the command; zero means now. Targets such as "10 min ago" are relative to it, however
 	// long the confirmation prompt takes.
 	Asked time.Time `json:"asked,omitzero"`

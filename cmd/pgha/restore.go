@@ -35,11 +35,11 @@ func restoreCommand() *cli.Command {
 			"Otherwise the whole cluster is restored, discarding later writes. pgha restore undo reverts that.\n" +
 			"Times need a zone, such as 14:02+01 or \"2026-12-21 14:02:59 UTC\"; or use \"10 min ago\", latest, or point:NAME.\n" +
 			"If a wrong clock makes a time ambiguous, pgha offers positions such as lsn:0/3000148@2.",
-		UsageText: "pgha restore --to \"10 min ago\" --beside   # a read-only copy\n" +
+		UsageText: "pgha restore --to 14:02+01 --beside   # a read-only copy\n" +
 			"pgha psql --beside\n" +
 			"pgha restore find   # when was a table dropped?\n" +
-			"pgha restore --to \"10 min ago\" --table orders   # restore one table\n" +
-			"pgha restore --to \"10 min ago\"   # restore the whole cluster",
+			"pgha restore --to 14:02+01 --table orders   # restore one table\n" +
+			"pgha restore --to 14:02+01   # restore the whole cluster",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "the `TIME` to restore to"},
 			&cli.BoolFlag{Name: "beside", Usage: "restore into a temporary read-only instance"},
@@ -48,12 +48,15 @@ func restoreCommand() *cli.Command {
 			&cli.StringFlag{Name: "database", Aliases: []string{"d"}, Usage: "the `DATABASE` of --table, if several have such a table"},
 			&cli.GenericFlag{Name: "dropped-database", Value: new(countedString), Usage: "restore only the dropped database `NAME`"},
 			discardFlag,
+			&cli.BoolFlag{Name: "offline", Usage: "stop the cluster before the copy, so that it accepts no writes that are then discarded"},
 			restoreTimeoutFlag, yesFlag, jsonFlag, dryRunFlag,
 		},
 		Action: func(c *cli.Context) error {
 			switch {
 			case c.String("to") == "":
 				return errors.New("restore needs a target time, for example: pgha restore --to \"2026-12-21 14:02:59+00\" --beside")
+			case c.Bool("offline") && slices.ContainsFunc([]string{"beside", "table", "dropped-database"}, c.IsSet):
+				return errors.New("only a restore of the whole cluster stops it: leave out --offline")
 			case c.IsSet("dropped-database"):
 				return restoreDatabase(c)
 			case c.IsSet("table"): // an empty name must not restore the whole cluster
@@ -61,7 +64,8 @@ func restoreCommand() *cli.Command {
 			case c.IsSet("database"):
 				return errors.New("--database needs --table: without it, all databases would be restored")
 			case !c.Bool("beside"):
-				return restoreCluster(c, api.RestoreRequest{To: c.String("to"), Discard: c.Bool("discard"), Asked: time.Now()})
+				req := api.RestoreRequest{To: c.String("to"), Discard: c.Bool("discard"), Offline: c.Bool("offline"), Asked: time.Now()}
+				return restoreCluster(c, req)
 			case c.Bool("discard"):
 				return errors.New("with --beside nothing is overwritten: leave out --discard")
 			}

@@ -24,9 +24,11 @@ func TestRestoreExternalState(t *testing.T) {
 	r.Query(t, "n1", "SELECT pg_create_logical_replication_slot('warehouse', 'pgoutput')")
 	r.Query(t, "n1", `CREATE UNLOGGED TABLE carts AS SELECT generate_series(1, 1000) AS id;
 CREATE SUBSCRIPTION prices CONNECTION 'host=/nonexistent' PUBLICATION p WITH (connect = false); ALTER SUBSCRIPTION prices ENABLE`)
+	r.Query(t, "n1", "CREATE USER leaver")
 	r.MustRun(t, "n1", "backup", "point", "subscribed")
+	r.Query(t, "n1", "DROP USER leaver")
 	plan := r.MustRun(t, "n1", "restore", "--to", "point:subscribed", "--dry-run")
-	for _, want := range []string{"app.public.carts", "warehouse", "app.prices", "passwords"} {
+	for _, want := range []string{"app.public.carts", "warehouse", "app.prices", "passwords", "--offline"} {
 		if !strings.Contains(plan, want) {
 			t.Errorf("the plan lacks %q:\n%s", want, plan)
 		}
@@ -40,11 +42,15 @@ CREATE SUBSCRIPTION prices CONNECTION 'host=/nonexistent' PUBLICATION p WITH (co
 		})
 	}
 	const state = "SELECT subenabled, (SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'warehouse') FROM pg_subscription"
-	r.MustRun(t, "n1", "restore", "--to", "point:subscribed", "--yes")
+	restore := r.Host("n1").Command(timeoutCtx(t, waitTimeout), bin, "restore", "--to", "point:subscribed", "--offline", "--yes")
+	out, err := restore.CombinedOutput()
+	if err != nil || strings.Contains(string(out), "keeps serving") || !strings.Contains(string(out), "can log in again: leaver;") {
+		t.Fatalf("the restore must stop first, and name the dropped user (%v):\n%s", err, out)
+	}
 	awaitWarnings(true, true)
 	r.CheckData(t, safety.WrongRestoredData, "n1", state, "f|0")
 
-	out, err := r.Host("n1").Command(timeoutCtx(t, waitTimeout), bin, "restore", "undo", "--yes").CombinedOutput()
+	out, err = r.Host("n1").Command(timeoutCtx(t, waitTimeout), bin, "restore", "undo", "--yes").CombinedOutput()
 	_, load, found := strings.Cut(string(out), "delete the file: pgha ")
 	if err != nil || !found {
 		t.Fatalf("the undo did not save the unlogged rows (%v):\n%s", err, out)

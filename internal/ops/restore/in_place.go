@@ -19,6 +19,7 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/node/nextstep"
 	"pgha/internal/ops"
+	"pgha/internal/ops/restore/external"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
@@ -241,6 +242,7 @@ func (m *Manager) runPreflight(ctx context.Context, n *node.Node, req api.Restor
 		return o, err
 	}
 	o, err = assignNode(ctx, n, o, req)
+	o.nodeResult.CopiesFirst = o.nodeResult.CopiesFirst && !req.Offline
 	o.next.WasEmpty, o.next.Discard = o.nodeResult.Empty, o.next.Discard || o.nodeResult.Overwrite
 	return o, err
 }
@@ -386,6 +388,7 @@ func awaitStatusCleared(ctx context.Context, n *node.Node) {
 
 // runPhases runs the remaining phases of the stored operation.
 func (m *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (out api.Restored, err error) {
+	var formerUsers external.Users // unknown after an interruption
 	for {
 		state, rev, err := m.state.FetchWithRetry(ctx)
 		if err != nil {
@@ -405,6 +408,7 @@ func (m *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 		var extraOps []clientv3.Op
 		switch op.Phase {
 		case phaseStopReplicas:
+			formerUsers = op.readUsers(ctx, n)
 			if err := haltReplicas(ctx, n, run, op); err != nil {
 				return out, errors.Join(err, m.abort(ctx, n, run, false))
 			}
@@ -450,6 +454,7 @@ func (m *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 				return out, err
 			}
 			run.Report("%s: clients are served", op.Node)
+			op.reportRevivedAccess(ctx, n, run, formerUsers)
 			op.Phase = phaseFollow
 		case phaseFollow:
 			if out, err = m.finish(ctx, n, run, op); err != nil {

@@ -111,7 +111,7 @@ func (p preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 		"The replicas follow, and a full backup is taken.",
 	}
 	if p.copiesFirst() {
-		during := "Writes made during the copy are discarded too."
+		during := "Writes made during the copy are discarded too; --offline prevents them."
 		if op.Target == (Target{}) {
 			during = "Writes made during the copy are kept."
 		}

@@ -89,6 +89,10 @@ func prepareOn(ctx context.Context, n *node.Node, run *ops.Run, op operation) er
 		return err
 	}
 	run.IfAborted("the database is unchanged, and %s deletes its copy", op.Node)
+	if op.rewinds() { // --yes skips the plan
+		run.Report("warning: commits succeed during the copy and are then discarded: to prevent them, cancel and run %s --offline",
+			op.resumeCommand())
+	}
 	run.Report("%s: restoring into a new directory; the cluster keeps serving clients", op.Node)
 	_, err = withNodeProgress(ctx, n, run, m,
 		func() (node.None, error) { return PrepareTask.RunOn(ctx, n, m, PrepareRequest{op.ID, op.Target}) })

@@ -70,7 +70,7 @@ const (
 	unloggedRule      = "No backup has the rows of unlogged tables, so these tables will be empty"
 	slotsRule         = "Logical slots are lost, and their consumers must copy the tables again"
 	subscriptionsRule = "Subscriptions lose their position, are disabled and must be copied again"
-	usersRule         = "Database users, their passwords and their privileges are those of the restored time."
+	usersRule         = "Users and privileges are those of the restored time: dropped users and old passwords work again."
 )
 
 // InPlaceLosses returns the plan lines for the state that a restore from the repository does not bring back.
