@@ -79,7 +79,7 @@ var scenarios = []scenario{
 	{name: "the primary's gate shuts, and nobody takes over", changes: `
 		pgha_gate_open{node="n1"} 0
 		pgha_conditions{node=each,code="gate_shut",severity="critical",member="n1"} 1`,
-		wantAlerts: map[string][]string{"15s": nil, "1m": {"PghaGateShut node=n1 role=primary"}}},
+		wantAlerts: map[string][]string{"15s": nil, "1m": {"PghaGateShut job=pgha node=n1 role=primary"}}},
 	{name: "an old primary behind its gate, and a new one", changes: `
 		pgha_gate_open{node="n1"} 0
 		pgha_gate_owner{node="n2"} 1
@@ -102,23 +102,24 @@ var scenarios = []scenario{
 		wantAlerts: map[string][]string{
 			"4m":  nil,
 			"6m":  {"PghaNodeDown member=n2 node=n2"},
-			"11m": {"PghaNodeDown member=n2 node=n2", "PghaNoReplica node=n1", "PghaEtcdQuorumMargin"},
-			"31m": {"PghaNodeDown member=n2 node=n2", "PghaNoReplica node=n1", "PghaEtcdQuorumMargin", "PghaNodeLossNotCovered"},
+			"11m": {"PghaNodeDown member=n2 node=n2", "PghaNoReplica job=pgha node=n1", "PghaEtcdQuorumMargin"},
+			"31m": {"PghaNodeDown member=n2 node=n2", "PghaNoReplica job=pgha node=n1", "PghaEtcdQuorumMargin",
+				"PghaNodeLossNotCovered"},
 		}},
 	{name: "the replica is lost while the witness is in maintenance", changes: `
 		pgha_postgres_role{node="n2",role="replica"} gone
 		pgha_member_maintenance{node=each,member="witness"} 1
 		pgha_conditions{node=each,code="commits_at_risk",severity="critical",member=""} 1`,
-		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNoReplica node=n1"}}},
+		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNoReplica job=pgha node=n1"}}},
 	{name: "only a remote replica follows", changes: `
 		pgha_site_lag_seconds{node="n1",member="n2"} 1
 		pgha_conditions{node=each,code="single_data_node",severity="warning",member=""} 1`,
-		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNoReplica node=n1"}}},
+		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNoReplica job=pgha node=n1"}}},
 	{name: "the replica was removed", changes: `
 		pgha_postgres_role{node="n2",role="replica"} gone
 		pgha_cluster_leader{node=each,member="n2"} gone
 		pgha_conditions{node=each,code="single_data_node",severity="warning",member=""} 1`,
-		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNoReplica node=n1"}}},
+		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNoReplica job=pgha node=n1"}}},
 	{name: "the replica's host is off for maintenance", changes: `
 		n2 gone
 		pgha_conditions{node="n1",code="member_unreachable",severity="critical",member="n2"} 1
@@ -207,10 +208,10 @@ var scenarios = []scenario{
 		wantAlerts: map[string][]string{"1m": nil, "3m": {"PghaProxyDown node=n2"}}},
 	{name: "the firewall was changed", changes: `
 		pgha_conditions{node=each,code="firewall",severity="warning",member="witness"} 1`,
-		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaFirewallDrift node=witness"}}},
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaFirewallDrift job=pgha node=witness"}}},
 	{name: "a change of the firewall is not confirmed", changes: `
 		pgha_conditions{node=each,code="firewall_unconfirmed",severity="warning",member="n1"} 1`,
-		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaFirewallUnconfirmed node=n1"}}},
+		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaFirewallUnconfirmed job=pgha node=n1"}}},
 	{name: "HAProxy was started again once", changes: `
 		pgha_child_restarts_total{node="n1",child="haproxy"} 1`,
 		wantAlerts: map[string][]string{"1m": nil, "20m": nil}},
@@ -220,7 +221,7 @@ var scenarios = []scenario{
 	{name: "packages were upgraded", changes: `
 		pgha_conditions{node=each,code="packages_pending",severity="note",member="n1"} 1
 		pgha_conditions{node=each,code="settings_pending",severity="note",member="n2"} 1`,
-		wantAlerts: map[string][]string{"23h": nil, "25h": {"PghaRestartPending node=n1", "PghaRestartPending node=n2"}}},
+		wantAlerts: map[string][]string{"23h": nil, "25h": {"PghaRestartPending job=pgha node=n1", "PghaRestartPending job=pgha node=n2"}}},
 
 	{name: "a slow disk", changes: `
 		etcd_disk_wal_fsync_duration_seconds_bucket{node="n2",le="0.128"} +60/min
@@ -241,14 +242,14 @@ var scenarios = []scenario{
 		wantAlerts: map[string][]string{"20m": nil}},
 	{name: "PostgreSQL is down", changes: `
 		pgha_conditions{node=each,code="postgres_stopped",severity="critical",member="n2"} 1`,
-		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaPostgresDown node=n2"}}},
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaPostgresDown job=pgha node=n2"}}},
 	{name: "a rule refuses all clients", changes: `
 		pgha_conditions{node=each,code="hba",severity="warning",member="n1"} 1
 		pgha_postgres_clients_refused{node=data,rule="reject"} 1`,
 		wantAlerts: map[string][]string{"0s": nil, "2m": {"PghaClientsRefused rule=reject"}, "20m": {"PghaClientsRefused rule=reject"}}},
 	{name: "vacuum has failed for long", changes: `
 		pgha_conditions{node=each,code="wraparound",severity="warning",member="n1"} 1`,
-		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaWraparound node=n1"}}},
+		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaWraparound job=pgha node=n1"}}},
 	{name: "the primary is read-only", changes: `
 		pgha_postgres_writes_blocked{node="n1"} 1`,
 		wantAlerts: map[string][]string{"30s": nil, "2m": {"PghaWritesBlocked node=n1"}}},
@@ -258,7 +259,7 @@ var scenarios = []scenario{
 		wantAlerts: map[string][]string{"6m": {"PghaWritesBlocked node=n1"}}},
 	{name: "wraparound is near", changes: `
 		pgha_conditions{node=each,code="wraparound",severity="critical",member="n1"} 1`,
-		wantAlerts: map[string][]string{"30s": nil, "20m": {"PghaWraparoundNear node=n1"}}},
+		wantAlerts: map[string][]string{"30s": nil, "20m": {"PghaWraparoundNear job=pgha node=n1"}}},
 	{name: "a slot that nobody reads", changes: `
 		pgha_postgres_slot_retained_bytes{node="n1",slot="old"} 20e9
 		pgha_postgres_slot_retained_bytes{node="n1",slot="n2"} 10e9`,
@@ -268,20 +269,20 @@ var scenarios = []scenario{
 		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaSiteLags member=r1"}}},
 	{name: "the replica lags", changes: `
 		pgha_conditions{node=each,code="replica_lagging",severity="note",member="n2"} 1`,
-		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaReplicaLags node=n2"}}},
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaReplicaLags job=pgha node=n2"}}},
 	{name: "the replica has everything and does not replay it", changes: `
 		pgha_conditions{node=each,code="replay_behind",severity="warning",member="n2"} 1`,
-		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaReplicaLags node=n2"}}},
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaReplicaLags job=pgha node=n2"}}},
 	{name: "a replica cannot stream, another does", changes: `
 		pgha_conditions{node=each,code="replica_not_streaming",severity="warning",member="n2"} 1`,
-		wantAlerts: map[string][]string{"4m": nil, "20m": {"PghaReplicaNotStreaming node=n2 role=replica"}}},
+		wantAlerts: map[string][]string{"4m": nil, "20m": {"PghaReplicaNotStreaming job=pgha node=n2 role=replica"}}},
 	{name: "connections run out", changes: `
 		pgha_conditions{node=each,code="connections_high",severity="warning",member="n1"} 1`,
 		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaConnectionsNearLimit node=n1"}}},
 	{name: "long transactions, one of them acknowledged", changes: `
 		pgha_conditions{node=each,code="vacuum_held_back",severity="warning",member="n1"} 1
 		pgha_conditions{node=each,code="vacuum_held_back",severity="note",member="n2"} 1`,
-		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaLongTransaction node=n1"}}},
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaLongTransaction job=pgha node=n1"}}},
 	{name: "the archive is full", changes: `
 		pgha_postgres_wal_archive_failing{node="n1"} 1`,
 		wantAlerts: map[string][]string{"14m": nil, "16m": {"PghaArchivingFails node=n1"}}},
@@ -319,7 +320,7 @@ var scenarios = []scenario{
 		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaRestoreCheckOld "}}},
 	{name: "a damaged page", changes: `
 		pgha_conditions{node="n1",code="checksum_failures",severity="critical",member="n2"} 1`,
-		wantAlerts: map[string][]string{"4m": {"PghaChecksumFailure node=n2"}, "2h": {"PghaChecksumFailure node=n2"}}},
+		wantAlerts: map[string][]string{"4m": {"PghaChecksumFailure job=pgha node=n2"}, "2h": {"PghaChecksumFailure job=pgha node=n2"}}},
 
 	{name: "a proxy is cut off from the primary", changes: `
 		pgha_proxy_server_up{node="n2",proxy="rw",server="n1"} 0`,

@@ -16,6 +16,7 @@
 
 # pgha judges each fact once, as a condition of "pgha status". An alert that selects pgha:conditions:active only adds a delay.
 # The others report silence, a trend, or a detail that a condition's labels lack; a threshold that pgha has too is generated.
+# "up and ..." gives an alert the labels of its node's scrape target.
 
 groups:
   - name: pgha-verdicts
@@ -70,7 +71,7 @@ groups:
           runbook: docs/status.md#fencing-and-the-write-lease
 
       - alert: PghaGateShut
-        expr: max by (cluster, node) (pgha:conditions:active{code="gate_shut",node!=""})
+        expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code="gate_shut"}
         for: 30s
         labels: {severity: critical, role: primary}
         annotations:
@@ -105,7 +106,8 @@ groups:
       # replicas are in maintenance, but not by maintenance of another node.
       - alert: PghaNoReplica
         expr: |
-          max by (cluster, node) (label_replace(max by (cluster, member) (pgha_cluster_leader) == 1, "node", "$1", "member", "(.+)"))
+          up{job="pgha"}
+          and on (cluster, node) label_replace(max by (cluster, member) (pgha_cluster_leader) == 1, "node", "$1", "member", "(.+)")
           and on (cluster) pgha:conditions:active{code=~"commits_at_risk|single_data_node"}
           unless on (cluster) pgha:conditions:active{code="replica_not_in_sync"}
           unless on (cluster) (
@@ -351,7 +353,7 @@ groups:
 
       # pgha restores its table immediately, so drift persists only if that fails.
       - alert: PghaFirewallDrift
-        expr: max by (cluster, node) (pgha:conditions:active{code=~"firewall|firewall_drift"})
+        expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code=~"firewall|firewall_drift"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -367,7 +369,7 @@ groups:
 
       # A trial lasts 60 s unless it was given longer, an hour at most.
       - alert: PghaFirewallUnconfirmed
-        expr: max by (cluster, node) (pgha:conditions:active{code="firewall_unconfirmed"})
+        expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code="firewall_unconfirmed"}
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -391,7 +393,7 @@ groups:
           runbook: docs/troubleshooting.md#the-daemon
 
       - alert: PghaRestartPending
-        expr: max by (cluster, node) (pgha:conditions:active{code=~"packages_pending|settings_pending"})
+        expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code=~"packages_pending|settings_pending"}
         for: 24h
         labels: {severity: warning}
         annotations:
@@ -467,7 +469,7 @@ groups:
     rules:
       # The initial clone of a large database can legitimately take longer.
       - alert: PghaPostgresDown
-        expr: max by (cluster, node) (pgha:conditions:active{code="postgres_stopped"})
+        expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code="postgres_stopped"}
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -505,7 +507,7 @@ groups:
           runbook: docs/status.md#when-clients-cannot-commit
 
       - alert: PghaWraparound
-        expr: max by (cluster, node) (pgha:conditions:active{code="wraparound",severity="warning"})
+        expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code="wraparound",severity="warning"}
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -520,7 +522,7 @@ groups:
             oldest database.
           runbook: docs/monitoring.md#transaction-id-wraparound
       - alert: PghaWraparoundNear
-        expr: max by (cluster, node) (pgha:conditions:active{code="wraparound",severity="critical"})
+        expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code="wraparound",severity="critical"}
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -555,7 +557,7 @@ groups:
           runbook: docs/logical-replication.md#replication-slots-after-failover-and-restore
 
       - alert: PghaReplicaLags
-        expr: max by (cluster, node) (pgha:conditions:active{code=~"replay_stalled|replay_behind|replica_lagging"})
+        expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code=~"replay_stalled|replay_behind|replica_lagging"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -581,7 +583,7 @@ groups:
           runbook: docs/status.md#sites
 
       - alert: PghaReplicaNotStreaming
-        expr: max by (cluster, node) (pgha:conditions:active{code=~"replica_not_streaming|replica_diverged"})
+        expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code=~"replica_not_streaming|replica_diverged"}
         for: 5m
         labels: {severity: warning, role: replica}
         annotations:
@@ -608,7 +610,7 @@ groups:
           runbook: docs/runbooks/settings.md
 
       - alert: PghaLongTransaction
-        expr: max by (cluster, node) (pgha:conditions:active{code="vacuum_held_back",severity!="note"})
+        expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code="vacuum_held_back",severity!="note"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -736,7 +738,7 @@ groups:
           runbook: docs/runbooks/point-in-time-recovery.md#the-restore-check
 
       - alert: PghaChecksumFailure
-        expr: max by (cluster, node) (pgha:conditions:active{code="checksum_failures"})
+        expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code="checksum_failures"}
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: PostgreSQL on {{ $labels.node }} has read damaged pages"
