@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"pgha/internal/base/neterr"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
@@ -98,7 +99,7 @@ func (m *Members) Get(ctx context.Context, name, path string) (io.ReadCloser, er
 		if u := (*url.Error)(nil); errors.As(err, &u) {
 			err = u.Err // omit the URL, which does not help the operator
 		}
-		return nil, fmt.Errorf("the node's daemon does not answer: %w", err)
+		return nil, fmt.Errorf("the node's daemon does not answer: %w", neterr.Describe(name, err))
 	}
 	if resp.StatusCode < 300 {
 		return resp.Body, nil

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"pgha/internal/base/neterr"
 	"pgha/internal/model/cluster"
 )
 
@@ -85,7 +86,7 @@ func Reply(w http.ResponseWriter, v any, err error) {
 	if err != nil {
 		var e *cluster.Error
 		if !errors.As(err, &e) {
-			e = &cluster.Error{Code: cluster.CodeUnavailable, Message: err.Error()}
+			e = &cluster.Error{Code: cluster.CodeUnavailable, Message: neterr.Advise(err)}
 		}
 		v, status = e, e.Code.HTTPStatus()
 	}

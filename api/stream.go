@@ -11,6 +11,7 @@ import (
 	"os"
 	"syscall"
 
+	"pgha/internal/base/neterr"
 	"pgha/internal/model/cluster"
 )
 
@@ -33,7 +34,7 @@ func (l *Local) stream(
 	if resp.StatusCode >= 300 {
 		data, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 		if err != nil {
-			return nil, fmt.Errorf("read response: %w", err)
+			return nil, localError(fmt.Errorf("read response: %w", err))
 		}
 		var e cluster.Error
 		if json.Unmarshal(data, &e) == nil && e.Message != "" {
@@ -55,7 +56,7 @@ func (l *Local) stream(
 		}
 	}
 	if err := s.Err(); err != nil {
-		return last, fmt.Errorf("read response: %w", err)
+		return last, localError(fmt.Errorf("read response: %w", err))
 	}
 	return last, nil
 }
@@ -70,5 +71,5 @@ func localError(err error) error {
 	case errors.Is(err, os.ErrPermission):
 		return errors.New("connect to the daemon: this needs root: run it with sudo")
 	}
-	return err
+	return neterr.Describe("the daemon on this host", err)
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/neterr"
 	"pgha/internal/base/poll"
 	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
@@ -303,7 +304,21 @@ func (p *Peers) callWithRetry(ctx context.Context, m cluster.Member, method, pat
 
 // Call sends a request to a peer's API. An error response becomes a *cluster.Error.
 func (p *Peers) Call(ctx context.Context, method, addr, path string, in, out any) error {
-	return api.Call(ctx, p.Client, method, "https://"+addr+path, in, out)
+	return p.Describe(addr, api.Call(ctx, p.Client, method, "https://"+addr+path, in, out))
+}
+
+// Describe names the member in the error of a failed connection to its API.
+func (p *Peers) Describe(addr string, err error) error {
+	if err == nil {
+		return nil
+	}
+	name := addr
+	for _, m := range p.n.World().Members {
+		if m.APIAddr() == addr {
+			name = m.Name
+		}
+	}
+	return neterr.Describe("pgha on "+name, err)
 }
 
 // WithLastReports adds the last report of each member that does not answer.

@@ -45,6 +45,11 @@ func TestCallOverClosedConnection(t *testing.T) {
 	if got := requests.Load(); got != 7 {
 		t.Errorf("%d requests came, want the first once and the three others twice", got)
 	}
+	member.Close()
+	_, err := Task[None, None]{Name: "halt"}.RunOn(t.Context(), n, m, None{})
+	if !IsPeerLost(err) || err.Error() != "pgha on "+m.APIAddr()+" refused the connection" {
+		t.Errorf("a task on a stopped member: %v", err)
+	}
 }
 
 func TestRecordReportsTracksLastEtcdLeader(t *testing.T) {

@@ -21,7 +21,7 @@ func (n *Node) ConnectLocalPostgres(ctx context.Context) (*pgx.Conn, error) {
 		return nil, err
 	}
 	n.commitLocallyIfWritesWait(c)
-	return pgx.ConnectConfig(ctx, c)
+	return pgsession.Connect(ctx, postgresOn(n.Config.Name), c)
 }
 
 // ReadLocalPostgres calls read with the superuser's session that periodic checks share: see [pgsession.Kept.Use].
@@ -41,7 +41,7 @@ func (n *Node) connectForChecks(ctx context.Context) (*pgx.Conn, error) {
 	}
 	c.RuntimeParams["session_preload_libraries"] = ""
 	c.RuntimeParams["local_preload_libraries"] = ""
-	return pgx.ConnectConfig(ctx, c)
+	return pgsession.Connect(ctx, postgresOn(n.Config.Name), c)
 }
 
 // Primary returns the member whose PostgreSQL accepts writes.
@@ -70,7 +70,7 @@ func (n *Node) ConnectPostgres(ctx context.Context, m cluster.Member, database s
 	n.commitLocallyIfWritesWait(c)
 	if m.Name == n.Config.Name {
 		c.Host, c.Port, c.TLSConfig = n.Paths.PostgresSocket(), n.Config.Ports.Postgres, nil
-		return pgx.ConnectConfig(ctx, pgsession.Apply(c))
+		return pgsession.Connect(ctx, postgresOn(n.Config.Name), pgsession.Apply(c))
 	}
 	admin, err := pki.NewReloader(n.PKI, pki.RoleAdmin, n.baseLog)
 	if err != nil {
@@ -80,8 +80,10 @@ func (n *Node) ConnectPostgres(ctx context.Context, m cluster.Member, database s
 	c.TLSConfig = admin.ClientConfig(nil)
 	c.TLSConfig.ServerName = c.Host
 	n.PKI.AcceptServerCert(c.TLSConfig)
-	return pgsession.ConnectPeer(ctx, pgsession.Apply(c), n.Config.PGMajor())
+	return pgsession.ConnectPeer(ctx, postgresOn(m.Name), pgsession.Apply(c), n.Config.PGMajor())
 }
+
+func postgresOn(name string) string { return "PostgreSQL on " + name }
 
 // LockoutRule returns the operator's pg_hba.conf rule that rejects all clients, or "".
 func (w World) LockoutRule() string { return patroni.FindLockoutRule(w.Settings.HBA, w.DataAddrs()) }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/neterr"
 	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 )
@@ -180,7 +181,7 @@ func newLastLine(result any, err, cause error) api.OperationLine {
 	case cause != nil:
 		err = fmt.Errorf("%w: %w", cause, err)
 	}
-	return api.OperationLine{Done: true, Error: &cluster.Error{Code: cluster.CodeUnavailable, Message: err.Error()}}
+	return api.OperationLine{Done: true, Error: &cluster.Error{Code: cluster.CodeUnavailable, Message: neterr.Advise(err)}}
 }
 
 func (e *execution) recordEnd(state api.OperationState, end api.OperationLine) {

@@ -34,5 +34,5 @@ func (l Local) Open(ctx context.Context, database string, options map[string]str
 		"statement_timeout": strconv.FormatInt(l.Timeout.Milliseconds(), 10), "lock_timeout": "500",
 	}
 	maps.Copy(c.RuntimeParams, options)
-	return pgx.ConnectConfig(ctx, Apply(c))
+	return Connect(ctx, "PostgreSQL", Apply(c))
 }

@@ -45,12 +45,12 @@ func SkipLoginTriggers(c *pgx.ConnConfig, major int) *pgx.ConnConfig {
 
 // ConnectPeer connects to another node with [SkipLoginTriggers]. major is this node's version: during a major upgrade or its
 // rollback, the other node may have an older one.
-func ConnectPeer(ctx context.Context, c *pgx.ConnConfig, major int) (*pgx.Conn, error) {
+func ConnectPeer(ctx context.Context, server string, c *pgx.ConnConfig, major int) (*pgx.Conn, error) {
 	const undefinedObject = "42704"
-	conn, err := pgx.ConnectConfig(ctx, SkipLoginTriggers(c, major))
+	conn, err := Connect(ctx, server, SkipLoginTriggers(c, major))
 	if pg, refused := errors.AsType[*pgconn.PgError](err); refused && pg.Code == undefinedObject {
 		delete(c.RuntimeParams, eventTriggers)
-		return pgx.ConnectConfig(ctx, c)
+		return Connect(ctx, server, c)
 	}
 	return conn, err
 }

@@ -48,7 +48,7 @@ func TestSessionsSkipOnlyLoginTriggers(t *testing.T) {
 	pgsession.Apply(peer) // like a remote server, this one has no socket that tells its version
 	peer.Host = s.Dir
 	own := opened(s.Connect(ctx, "postgres"))
-	for i, conn := range []*pgx.Conn{own, opened(as("postgres")), opened(pgsession.ConnectPeer(ctx, peer, 18))} {
+	for i, conn := range []*pgx.Conn{own, opened(as("postgres")), opened(pgsession.ConnectPeer(ctx, "PostgreSQL", peer, 18))} {
 		if _, err := conn.Exec(ctx, "CREATE TABLE public.t ()"); err == nil || !strings.Contains(err.Error(), "refused by a trigger") {
 			t.Errorf("session %d fires no DDL trigger: %v", i, err)
 		}

@@ -63,6 +63,7 @@ func (m *Manager) forwardToPeer(w http.ResponseWriter, r *http.Request) {
 	var peer io.ReadWriteCloser
 	if err == nil {
 		peer, err = api.Connect(r.Context(), m.n.Peers.Client, "https://"+member.APIAddr()+api.PathBackupChannel, req)
+		err = m.n.Peers.Describe(member.APIAddr(), err)
 	}
 	if err != nil {
 		api.Reply(w, nil, err)

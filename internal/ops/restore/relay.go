@@ -134,7 +134,7 @@ func (r *relay) forward(client net.Conn, name string) error {
 	req.Header.Set("Upgrade", sessionProtocol)
 	resp, err := r.n.Peers.Client.Do(req)
 	if err != nil {
-		return err
+		return r.n.Peers.Describe(m.APIAddr(), err)
 	}
 	defer func() { _ = resp.Body.Close() }()
 	server, upgraded := resp.Body.(io.ReadWriteCloser)

@@ -296,7 +296,7 @@ func (m *Manager) uploadBinary(ctx context.Context, member cluster.Member, req a
 	}
 	r.ContentLength = st.Size()
 	r.GetBody = func() (io.ReadCloser, error) { return newBody(), nil } // retry if a reused connection closes
-	return api.Do(m.Peers.Client, r, nil)
+	return m.Peers.Describe(member.APIAddr(), api.Do(m.Peers.Client, r, nil))
 }
 
 // activateBinary starts the trial on a node and waits until the binary is installed. For this node it only schedules the trial

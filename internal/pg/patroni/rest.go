@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"pgha/internal/base/neterr"
 )
 
 // Errors that callers tell apart with errors.Is.
@@ -293,14 +295,15 @@ func (c *Client) doOnce(ctx context.Context, method, path string, body []byte, p
 	if method != http.MethodGet {
 		req.SetBasicAuth(c.user, password)
 	}
+	server := "Patroni at " + req.URL.Host
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return nil, err
+		return nil, neterr.Describe(server, err)
 	}
 	defer func() { _ = resp.Body.Close() }()
 	data, err := io.ReadAll(io.LimitReader(resp.Body, maxBody))
 	if err != nil {
-		return nil, fmt.Errorf("read the response to %s %s: %w", method, path, err)
+		return nil, fmt.Errorf("read the response to %s %s: %w", method, path, neterr.Describe(server, err))
 	}
 	if resp.StatusCode < 200 || resp.StatusCode > 299 {
 		message := strings.TrimSpace(string(data))

@@ -106,6 +106,10 @@ var errorRules = []errorRule{
 	{0, re(`Permission denied`), "the user postgres may not write to the directory: make that user its owner"},
 	{0, re(`Read-only file system`), "the directory is read-only: check that it is mounted read-write, and is below /mnt, /srv, " +
 		"/media or /var/backups or listed in sandbox.writable in /etc/pgha/pgha.yml"},
+	// These precede the next rule, which would blame the repository for a failed connection to PostgreSQL.
+	{CodeNoPrimary, nil, "PostgreSQL does not answer or is not a primary: see pgha status"},
+	{0, re(`server closed the connection unexpectedly|terminating connection (due to (admin|immediate|unexpected)|because of crash)`),
+		"PostgreSQL ended the session, as it does in a failover or a restart: see pgha status, and repeat the command"},
 	{0, re(`unable to get address for|timeout connecting to|timeout after \d+ms waiting for|unable to connect to|HostConnectError|ServiceError`),
 		"the repository does not answer: check the network and the repository's address"},
 	{0, re(`timeout before standby`), "the replica did not replay the WAL up to the backup's start in time: see its lag in pgha status"},
@@ -113,8 +117,9 @@ var errorRules = []errorRule{
 	{0, re(`cannot be expired until another full backup`), "the only full backup cannot be deleted: take another one first"},
 	{0, re(`archive\.info.*for read|backup\.info.*for read`),
 		"the repository is empty at this path: it was not set up, is not mounted, or its files were deleted"},
+	{0, re(`process on '([^'\n]+)' terminated unexpectedly \[0\]`), // the relay to that node ends without an error
+		"pgBackRest lost its connection to $1: see pgha status, and repeat the command"},
 	{CodeLocked, nil, "a backup is already running: wait until it has finished"},
-	{CodeNoPrimary, nil, "PostgreSQL does not answer or is not a primary: see pgha status"},
 	{codeNotInstalled, nil, "pgBackRest is not installed: install the package pgbackrest"},
 	{codeCrypto, nil, msgWrongPassphrase},
 	{27, nil, "PostgreSQL does not answer there: see pgha status"},

@@ -56,6 +56,10 @@ func TestErrorMessages(t *testing.T) {
 		{29, "ERROR: [029]: base64 size 87 is not evenly divisible by 4", "key is incomplete"},
 		{32, "2026-12-21 13:57:35.083 P00  ERROR: [032]: 'nfs' is not allowed for 'repo1-type' option\nx",
 			"(error 32): 'nfs' is not allowed for 'repo1-type' option"},
+		{56, "WARN: unable to check pg1: [DbConnectError] unable to connect to 'dbname='postgres' port=5442'",
+			"PostgreSQL does not answer"},
+		{57, "ERROR: [057]: unable to execute query 'select 1': server closed the connection unexpectedly", "PostgreSQL ended the session"},
+		{125, "ERROR: [125]: remote-0 process on 'n2' terminated unexpectedly [0]", "lost its connection to n2: see"},
 		{1, "", "(error 1)"},
 	} {
 		e := newError("check", tc.code, tc.output)

@@ -102,7 +102,7 @@ func (p *clusterPostgres) queryNode(ctx context.Context, m api.MemberStatus, dat
 	c.RuntimeParams["default_transaction_read_only"] = "on"
 	c.RuntimeParams["application_name"] = "pgha harden"
 	major := pgsession.LocalMajor(p.paths.PostgresSocket(), p.nodes[p.self].PostgresPort)
-	conn, err := pgsession.ConnectPeer(ctx, pgsession.Apply(c), major)
+	conn, err := pgsession.ConnectPeer(ctx, "PostgreSQL", pgsession.Apply(c), major)
 	if err != nil {
 		return nil, fmt.Errorf("connect to PostgreSQL: %w", err)
 	}
