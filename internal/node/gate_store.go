@@ -121,15 +121,13 @@ func (s gateStore) parseView(gateKVs, patroniKVs []*mvccpb.KeyValue) (gate.View,
 	if c.Request.DescribePending(owner) != "" {
 		v.SwitchoverTarget = c.Request.Member
 	}
+	succession := PublishedSuccession(c, owner)
+	succession.Paused = false // the gate has its own rules for a pause
+	successor, _ := succession.Predict()
+	v.HasSuccessor = successor != ""
 	for _, m := range c.Members {
-		switch {
-		case m.Name == owner:
+		if m.Name == owner {
 			v.Timeline = m.Timeline
-		case patroni.IsRunningState(m.State):
-			if m.Role == patroni.RoleReplica && m.Tags["nofailover"] != true &&
-				(!v.Synchronous || slices.Contains(v.Sync.Standbys, m.Name)) {
-				v.HasSuccessor = true
-			}
 		}
 		if m.Name == s.n.Config.Name {
 			v.Lease, v.NoFailover = m.LeaseID, v.NoFailover || m.Tags["nofailover"] == true

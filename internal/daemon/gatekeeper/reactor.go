@@ -1,6 +1,7 @@
 package gatekeeper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -388,7 +389,7 @@ func (r *reactor) newDiskCheck(ctx context.Context) func() {
 		for name, report := range r.g.n.Peers.RecentReports() {
 			if report.Role == cluster.RoleData {
 				o.replicas = append(o.replicas, diskReplica{
-					name: name, ineligible: ineligibleReason(name, report.Postgres, w, p),
+					name: name, ineligible: diskSwitchoverBlocker(name, report.Postgres, w.View, p),
 					free: report.Postgres.DiskFree, total: report.Postgres.DiskTotal,
 				})
 			}
@@ -420,26 +421,18 @@ func (r *reactor) newDiskCheck(ctx context.Context) func() {
 	}
 }
 
-// ineligibleReason returns why a replica cannot take over from the primary probed in p, or "".
-func ineligibleReason(name string, r api.PostgresReport, w node.World, p postgres.Probe) string {
-	m, _ := w.View.Member(name)
-	switch {
-	case r.Role != api.Replica:
-		return "it is not a running replica"
-	case m.Tags["nofailover"] == true:
-		return "it is tagged nofailover"
-	case r.DiskTotal == 0:
+// diskSwitchoverBlocker returns why a replica cannot relieve the primary probed in p, or "".
+func diskSwitchoverBlocker(name string, r api.PostgresReport, v patroni.ClusterView, p postgres.Probe) string {
+	m := node.PublishedMember(v, name)
+	m.Postgres, m.Timeline, m.NotStreaming = r.Role, r.Timeline, r.NotStreaming
+	m.LagBytes = int64(p.WriteLSN - min(r.LSN, p.WriteLSN))
+	s := node.PublishedSuccession(v, v.Leader)
+	s.Members = []api.MemberStatus{{Name: v.Leader, Timeline: p.Timeline}, m}
+	reason := cmp.Or(s.Refusal(m, "it"), r.Replays(name))
+	if reason == "" && r.DiskTotal == 0 {
 		return "its free disk space is not known"
-	case r.Timeline != p.Timeline:
-		return "it is on another timeline"
-	case w.View.Synchronous() && !slices.Contains(w.View.Sync.Standbys, name):
-		return "it is not in sync"
-	case p.WriteLSN > r.LSN && p.WriteLSN-r.LSN > w.View.MaxLag() && !w.View.Synchronous():
-		return "it lags too far behind"
-	case r.Replays(name) != "":
-		return r.Replays(name)
 	}
-	return ""
+	return reason
 }
 
 // applyDiskHold stops Patroni while PostgreSQL lacks the disk space to run, and releases it when there is enough. It takes and

@@ -2,13 +2,13 @@ package gatekeeper
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/poll"
 	"pgha/internal/base/schedule"
+	"pgha/internal/node"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/postgres"
 )
@@ -121,10 +121,10 @@ func (k *Keeper) hasBacklog() bool {
 
 func (k *Keeper) observeBacklog(r postgres.Replay, receivedBefore uint64) backlogObservation {
 	s, view, prepared := k.Status(), k.n.World().View, k.caughtUpAt.Load()
-	self, _ := view.Member(k.n.Config.Name)
+	self := node.PublishedMember(view, k.n.Config.Name)
 	return backlogObservation{
 		backlog: r.Backlog(), replayTime: k.replayMeter.Estimate(r.Backlog()), delayConfigured: r.DelayConfigured,
-		candidate:     self.Tags["nofailover"] != true && (!view.Synchronous() || slices.Contains(view.Sync.Standbys, self.Name)),
+		candidate:     node.PublishedSuccession(view, s.Owner).Refusal(self, "it") == "",
 		successor:     prepared != nil && time.Since(*prepared) < switchover.HoldTimeout,
 		primarySilent: s.Quorum && s.Silent > s.Promise/2 && r.Received == receivedBefore,
 	}

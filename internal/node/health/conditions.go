@@ -171,7 +171,8 @@ func verdictConditions(o observation, v verdict) (out api.Conditions) {
 	out = append(out, v.conditions...)
 	for _, m := range o.members {
 		if m.LacksCommits && !m.Remote {
-			out = append(out, api.CodeCommitsMissing.New(lacksCommitsText(m.Name), "pgha help when-no-replica-is-promoted").On(m.Name))
+			message := m.Name + " " + api.LacksCommitsText
+			out = append(out, api.CodeCommitsMissing.New(message, "pgha help when-no-replica-is-promoted").On(m.Name))
 		}
 	}
 	// A single data node and unsafe settings have conditions of their own.

@@ -52,7 +52,7 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	if self.OutOfService != "" {
 		s.Waiting = "" // its start will not finish
 	}
-	o := observation{async: w.Settings.Async, maxLag: maxLag(w), paused: w.View.Paused, restoring: w.Restoring, major: w.Major}
+	o := observation{async: w.Settings.Async, maxLag: w.View.MaxLag(), paused: w.View.Paused, restoring: w.Restoring, major: w.Major}
 	etcd, err := n.EtcdStatus(ctx)
 	if err == nil && self.OutOfService == "" {
 		o.quorum = etcd.HasLeader
@@ -123,7 +123,7 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	}
 	notes := slices.Concat(longWork(o.members), updateNotes, pendingRestarts(o.members), uninspectedDatabases(o.members),
 		w.Major.Conditions(), invalidDatabases(o.evidence[o.leader]), caNotes(w, self.Trusted, n.Now()), s.Backups.KeyConditions(),
-		keptData(o.members), untestedPatroni(w.Members, reports))
+		keptData(o.members), untestedPatroni(w.Members, reports), driftingClocks(o, reports), laggingReplicas(o))
 	s.Conditions = slices.Concat(first, verdictConditions(o, v), notes).Merged()
 	s.ToDo = slices.Concat(first.Lines(), v.todo, notes.Lines())
 	s.Findings = collectFindings(w, reports, n.Now())

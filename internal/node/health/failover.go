@@ -3,7 +3,6 @@ package health
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
@@ -81,43 +80,37 @@ func clientAccessBlocker(o observation, lost api.MemberStatus) string {
 	return "clients cannot connect through " + strings.Join(down, " or ") + ", where HAProxy is not running"
 }
 
-// FailoverBlocker returns why no replica could take over from the primary of s, or "".
-func FailoverBlocker(w node.World, s api.Status) string {
-	return failoverBlocker(observation{leader: s.Leader, async: w.Settings.Async,
-		paused: w.View.Paused, maxLag: maxLag(w), members: s.Members})
+// succession leaves out a lost primary: the question is who replaces it.
+func (o observation) succession() api.Succession {
+	s := api.Succession{Primary: o.leader, Paused: o.paused, Async: o.async, MaxLag: o.maxLag}
+	for _, m := range o.members {
+		m.Sync = m.Sync || m.Name == o.promoting // Patroni rewrites the sync key before it promotes
+		if o.leader != "" || m.Name != cmp.Or(o.unreachableLeader, o.lastPrimary) {
+			s.Members = append(s.Members, m)
+		}
+	}
+	return s
 }
-
-// maxLag returns how many bytes an asynchronous replica may lag and still be promoted.
-func maxLag(w node.World) int64 { return int64(min(w.View.MaxLag(), math.MaxInt64)) }
 
 // failoverBlocker returns why no replica could take over from the leader, or "".
 func failoverBlocker(o observation) string {
-	var reasons []string
-	for _, m := range failoverCandidates(o) {
-		reason := ineligibleReason(o, m)
-		if reason == "" {
-			return ""
-		}
-		reasons = append(reasons, reason)
-	}
-	if len(reasons) == 0 && slices.ContainsFunc(o.members, isRemoteReplica) {
-		return "there is no replica in the active site"
-	}
-	if len(reasons) == 0 {
-		return "there is no replica"
-	}
-	return strings.Join(reasons, ", ")
+	_, reason := o.succession().Predict()
+	return reason
 }
 
 // candidateDeficiencies describes the database requirements that eligible replicas do not meet, or returns "". Such a replica is
 // still promoted: that is better than no primary.
 func candidateDeficiencies(o observation) string {
 	var reasons []string
-	for _, m := range failoverCandidates(o) {
-		if ineligibleReason(o, m) == "" && m.Data.IsDamaged() {
+	s := o.succession()
+	for _, m := range s.Members {
+		if s.Refusal(m, m.Name) != "" {
+			continue
+		}
+		if m.Data.IsDamaged() {
 			reasons = append(reasons, m.Name+" has damaged data")
 		}
-		if ineligibleReason(o, m) == "" && len(m.Fails) > 0 {
+		if len(m.Fails) > 0 {
 			more := ""
 			if n := len(m.Fails) - 1; n > 0 {
 				more = fmt.Sprintf(" (and %d more)", n)
@@ -126,40 +119,6 @@ func candidateDeficiencies(o observation) string {
 		}
 	}
 	return strings.Join(reasons, ", ")
-}
-
-// failoverCandidates returns the data nodes other than the current or last primary.
-func failoverCandidates(o observation) (out []api.MemberStatus) {
-	primary := cmp.Or(o.leader, o.unreachableLeader, o.lastPrimary)
-	for _, m := range o.members {
-		if m.Role == cluster.RoleData && m.Name != primary && !m.Remote {
-			out = append(out, m)
-		}
-	}
-	return out
-}
-
-func lacksCommitsText(name string) string {
-	return name + " lacks acknowledged commits (its data disk is older than the cluster's state, or it is still replaying WAL)"
-}
-
-// ineligibleReason returns why m could not take over, or "".
-func ineligibleReason(o observation, m api.MemberStatus) string {
-	switch reason := m.Unfit(m.Name); {
-	case reason != "":
-		return reason
-	case o.paused:
-		return "the cluster is paused"
-	case !o.async && !m.Sync && m.Name != o.promoting:
-		return m.Name + " is not in sync yet"
-	case m.LacksCommits:
-		return lacksCommitsText(m.Name)
-	case o.async && o.leader != "" && m.NotStreaming: // the gate would refuse, however small the lag
-		return m.Name + " does not stream from " + o.leader
-	case o.async && (m.LagBytes < 0 || m.LagBytes > o.maxLag):
-		return m.Name + " lags too far behind" + api.Paren(api.LagText(m.LagBytes))
-	}
-	return ""
 }
 
 // lossAnalysis analyzes the observed members.

@@ -27,7 +27,7 @@ type observation struct {
 	async             bool
 	strict            bool
 	paused            bool
-	maxLag            int64 // bytes; a replica further behind is not promoted in async mode
+	maxLag            uint64 // bytes; a replica further behind is not promoted in async mode
 	members           []api.MemberStatus
 	problems          api.Conditions // decided from sources other than this observation
 	reported          api.Conditions // by the members about themselves

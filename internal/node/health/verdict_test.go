@@ -146,7 +146,7 @@ func TestAssess(t *testing.T) {
 		{"async and close", func(o *observation) { o.async = true; o.members[1].Sync = false; o.members[1].LagBytes = 100 },
 			api.Healthy, true, "survivable", "", true},
 		{"async and far", func(o *observation) { o.async = true; o.members[1].Sync = false; o.members[1].LagBytes = 2 << 20 },
-			api.Degraded, false, "lags too far behind (2.0 MB)", "", true},
+			api.Degraded, false, "lags too far behind (2.0 MB, and 1.0 MB are allowed)", "", true},
 		{"async, close, and no stream", func(o *observation) { o.async, o.members[1].NotStreaming = true, true },
 			api.Degraded, false, "the loss of n1 is not covered: n2 does not stream from n1", "wait until n2 streams", false},
 		{"async, lag unknown", func(o *observation) { o.async = true; o.members[1].LagBytes = -1 },

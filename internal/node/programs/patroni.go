@@ -45,7 +45,7 @@ func (m *Manager) patroniSpec(path string, args []string) supervisor.Spec {
 		Name: "patroni", Path: path, Args: args,
 		// The postmaster inherits Patroni's protection from the OOM killer; a backend must be killed instead.
 		Env: append([]string{launcher, socket, session, superuserSession, "PGHA_ENVIRONMENT=" + string(extraEnv),
-			"PGHA_COMPARED=" + m.n.Paths.EtcdCompared(), "PGHA_MOUNTS=" + m.n.Paths.DataMounts(), "HOME=" + m.n.Paths.PatroniDir(),
+			"PGHA_MOUNTS=" + m.n.Paths.DataMounts(), "HOME=" + m.n.Paths.PatroniDir(),
 			"LDAPCONF=" + filepath.Join(m.n.Paths.LDAPDir(), patroni.LDAPConf), // always set, so that LDAP needs no restart
 			"PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0"},
 			supervisor.PlainEnv...),
@@ -242,6 +242,6 @@ func isProbeFailureExpected(k postgres.Kind) bool { return k == postgres.Hung }
 // could not connect to etcd under this clock, and would lose the leader key. With a successor, that is the intended failover.
 func isRestartHarmful(probeErr error, w node.World, self string) bool {
 	var invalid x509.CertificateInvalidError
-	hasSuccessor := len(w.View.Sync.Standbys) > 0 || w.Settings.Async && len(w.View.Members) > 1
-	return errors.As(probeErr, &invalid) && invalid.Reason == x509.Expired && w.View.Leader == self && !hasSuccessor
+	successor, _ := node.PublishedSuccession(w.View, self).Predict()
+	return errors.As(probeErr, &invalid) && invalid.Reason == x509.Expired && w.View.Leader == self && successor == ""
 }

@@ -7,7 +7,6 @@ import (
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
-	"pgha/internal/node/health"
 	"pgha/internal/node/nextstep"
 )
 
@@ -188,9 +187,8 @@ func observeLeave(w node.World, s api.Status, name string) leaveObservation {
 			o.copies++
 		}
 	}
-	o.noSuccessorReason = health.FailoverBlocker(w, s)
-	if o.noSuccessorReason == "" {
-		o.successor = "yes"
-	}
+	succession := api.Succession{Primary: s.Leader, Paused: w.View.Paused, Async: w.Settings.Async, MaxLag: w.View.MaxLag(),
+		Members: s.Members}
+	o.successor, o.noSuccessorReason = succession.Predict()
 	return o
 }

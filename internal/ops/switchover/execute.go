@@ -14,7 +14,6 @@ import (
 	"pgha/internal/base/stall"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
-	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/node/warm"
 	"pgha/internal/ops"
@@ -91,7 +90,7 @@ func Decide(o Observation, target string) (string, error) {
 		}
 		return target, nil
 	}
-	var eligible []Member
+	s := o.succession()
 	var reasons []string
 	for _, m := range o.Members {
 		if m.Role != cluster.RoleData || m.Name == o.Leader {
@@ -101,29 +100,20 @@ func Decide(o Observation, target string) (string, error) {
 			reasons = append(reasons, m.Name+": "+reason)
 			continue
 		}
-		eligible = append(eligible, m)
+		s.Members = append(s.Members, m.MemberStatus)
 	}
-	if len(eligible) == 0 {
-		if len(reasons) == 0 {
-			reasons = []string{"there is no replica"}
-		}
-		return "", cluster.Errorf(cluster.CodeConflict, "no replica can take over from %s: %s", o.Leader, strings.Join(reasons, "; "))
+	best, noReplica := s.Predict()
+	if best == "" {
+		reason := cmp.Or(strings.Join(reasons, "; "), noReplica)
+		return "", cluster.Errorf(cluster.CodeConflict, "no replica can take over from %s: %s", o.Leader, reason)
 	}
-	best := slices.MinFunc(eligible, func(a, b Member) int {
-		return cmp.Or(compareBool(a.Data.IsDamaged(), b.Data.IsDamaged()), -compareBool(a.Sync, b.Sync),
-			cmp.Compare(a.ReplayLag(), b.ReplayLag()), cmp.Compare(a.Name, b.Name))
-	})
-	return best.Name, nil
+	return best, nil
 }
 
-func compareBool(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return 1
-	}
-	return -1
+// succession has the primary as its only member.
+func (o Observation) succession() api.Succession {
+	leader, _ := o.Member(o.Leader)
+	return api.Succession{Primary: o.Leader, Async: o.Async, MaxLag: o.MaxLag, Members: []api.MemberStatus{leader.MemberStatus}}
 }
 
 // promotionBlocker explains, with a remedy, why a member cannot be promoted at all, or returns "".
@@ -140,7 +130,8 @@ func promotionBlocker(m api.MemberStatus) string {
 	}
 }
 
-// switchoverBlocker explains why a member cannot take over from the current primary, or returns "".
+// switchoverBlocker explains why a member cannot take over from the current primary, or returns "". A planned change
+// demands more than a failover.
 func (o Observation) switchoverBlocker(m Member) string {
 	leader, _ := o.Member(o.Leader)
 	switch reason := promotionBlocker(m.MemberStatus); {
@@ -152,12 +143,9 @@ func (o Observation) switchoverBlocker(m Member) string {
 		return m.Replays
 	case !m.Streaming:
 		return "it does not stream from " + o.Leader
-	case m.Timeline != 0 && leader.Timeline != 0 && m.Timeline != leader.Timeline:
-		return fmt.Sprintf("it is on timeline %d, and %s on %d", m.Timeline, o.Leader, leader.Timeline)
-	case !o.Async && !m.Sync:
-		return fmt.Sprintf("it is not in sync yet (lag %s), and could lack acknowledged commits", api.LagText(m.LagBytes))
-	case o.Async && (m.LagBytes < 0 || uint64(m.LagBytes) > o.MaxLag):
-		return fmt.Sprintf("it lags too far behind (%s, and %s are allowed)", api.LagText(m.LagBytes), config.FormatBytes(o.MaxLag))
+	}
+	if reason := o.succession().Refusal(m.MemberStatus, "it"); reason != "" {
+		return reason
 	}
 	for _, c := range m.MissingLibraries {
 		shared := slices.ContainsFunc(leader.MissingLibraries, func(other api.Condition) bool { return other.Subject == c.Subject })
@@ -205,6 +193,7 @@ func observe(ctx context.Context, n *node.Node) (Observation, node.Leadership, e
 	status := n.Status(ctx)
 	for _, m := range status.Members {
 		m.Sync = slices.Contains(l.View.Sync.Standbys, m.Name)
+		m.NotStreaming = m.NotStreaming && !streaming[m.Name] // the primary knows of a new stream first
 		missing := slices.DeleteFunc(status.Conditions.On(m.Name).With(api.CodeDependencyMissing), func(c api.Condition) bool {
 			return c.Severity != api.SeverityCritical || !strings.HasPrefix(c.Subject, "library ")
 		})

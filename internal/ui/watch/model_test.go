@@ -42,6 +42,10 @@ func TestPrompts(t *testing.T) {
 		{"to the other", promptSwitchover, healthy(), "n1", api.SwitchoverRequest{Target: "n2"}, "from n1 to n2?"},
 		{"to the one in sync", promptSwitchover, healthyWith(addThirdNode), "n1", api.SwitchoverRequest{Target: "n2"}, "from n1 to n2?"},
 		{"to the chosen one", promptSwitchover, healthyWith(addThirdNode), "n3", api.SwitchoverRequest{Target: "n3"}, "from n1 to n3?"},
+		{"not to a damaged one", promptSwitchover, healthyWith(func(s *api.Status) {
+			addThirdNode(s)
+			s.Promise.Mode, s.Members[1].Data.Reported = "async", "invalid page"
+		}), "n1", api.SwitchoverRequest{Target: "n3"}, "from n1 to n3?"},
 		{"on a witness", promptSwitchover, healthyWith(func(s *api.Status) { s.SeenBy = "witness" }),
 			"n1", nil, "run pgha watch on n1 or n2"},
 		{"no primary", promptSwitchover, noLeader(), "n1", nil, "no primary to switch over"},

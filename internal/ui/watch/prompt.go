@@ -1,7 +1,6 @@
 package watch
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -38,31 +37,18 @@ func promptSwitchover(s api.Status, selected string) (q *prompt, notice string) 
 	case s.Paused:
 		return nil, "Automatic failover is paused, so no replica can be promoted: pgha resume"
 	}
-	eligible := slices.DeleteFunc(slices.Clone(s.Members), func(m api.MemberStatus) bool {
-		return m.Role != cluster.RoleData || m.Name == s.Leader || m.Unfit("it") != ""
-	})
-	if len(eligible) == 0 {
-		return nil, fmt.Sprintf("No replica can take over from %s now.", s.Leader)
+	target, reason := s.Succession().Predict()
+	// The daemon can make the selected replica synchronous first.
+	if slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == selected && m.Unfit("it") == "" }) {
+		target = selected
 	}
-	target := slices.MinFunc(eligible, func(a, b api.MemberStatus) int {
-		return cmp.Or(-cmp.Compare(candidateRank(a, selected), candidateRank(b, selected)),
-			cmp.Compare(a.ReplayLag(), b.ReplayLag()), cmp.Compare(a.Name, b.Name))
-	}).Name
+	if target == "" {
+		return nil, fmt.Sprintf("No replica can take over from %s: %s.", s.Leader, api.Printable(reason))
+	}
 	return &prompt{
 		kind: string(api.OpSwitchover), command: "switchover " + target, request: api.SwitchoverRequest{Target: target}, leader: s.Leader,
 		plan: s.SwitchoverPlan(target),
 	}, ""
-}
-
-// candidateRank ranks the selected replica highest, then synchronous replicas.
-func candidateRank(m api.MemberStatus, selected string) int {
-	switch {
-	case m.Name == selected:
-		return 2
-	case m.Sync:
-		return 1
-	}
-	return 0
 }
 
 // promptMaintenance builds the prompt for the selected node to enter or leave maintenance.

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"slices"
@@ -9,17 +10,13 @@ import (
 	"pgha/api"
 )
 
-// chooseTarget returns the requested candidate, or else the synchronous one, or else the first.
+// chooseTarget returns the requested candidate, or else the predicted successor. Without one, the first shows its refusal.
 func chooseTarget(s api.Status, candidates []string, requested string) string {
 	if slices.Contains(candidates, requested) {
 		return requested
 	}
-	for _, m := range s.Members {
-		if m.Sync && slices.Contains(candidates, m.Name) {
-			return m.Name
-		}
-	}
-	return candidates[0]
+	successor, _ := s.Succession().Predict()
+	return cmp.Or(successor, candidates[0])
 }
 
 // previewSwitchover replaces the outline in p with the daemon's plan or refusal, which the command shows too.
