@@ -101,7 +101,7 @@ func (m *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 		return p, config.BadRequest(err)
 	}
 	m.warnOfHostEvents(p)
-	m.warnOfUpdateWindow(p)
+	warnOfUpdateWindow(p, m.World())
 	if err := m.checkFloating(ctx, p); err != nil {
 		return nil, config.BadRequest(err)
 	}

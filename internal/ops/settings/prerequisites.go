@@ -9,6 +9,7 @@ import (
 
 	"pgha/internal/base/azure"
 	"pgha/internal/model/cluster"
+	"pgha/internal/node"
 	"pgha/internal/node/programs"
 )
 
@@ -41,12 +42,12 @@ func (m *Manager) warnOfHostEvents(p *plan) {
 }
 
 // warnOfUpdateWindow warns if the window cannot do all its work.
-func (m *Manager) warnOfUpdateWindow(p *plan) {
+func warnOfUpdateWindow(p *plan, w node.World) {
 	changed := p.next.UpdateWindow != "" && p.next.UpdateWindow != p.before.UpdateWindow
-	w := m.World()
+	voters := slices.DeleteFunc(slices.Clone(w.Members), p.next.IsRemote)
 	local := len(w.DataNodesIn(p.next.ActiveSite()))
-	if changed && (len(w.Members) < 3 || local < 2) {
-		p.Warnings = append(p.Warnings, "the maintenance window starts only in a healthy cluster, which needs two data nodes and a third node")
+	if changed && (len(voters) < 3 || local < 2) {
+		p.Warnings = append(p.Warnings, "the maintenance window starts only in a healthy cluster, which needs two data nodes and a third node in the active site")
 	}
 	if p.next.UpdateWindow != "" && p.next.Strict && (changed || !p.before.Strict) && local <= 2 {
 		p.Warnings = append(p.Warnings, "in strict mode the maintenance window reboots no data node, and writes wait while the replica restarts")
