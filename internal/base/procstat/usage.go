@@ -30,16 +30,11 @@ func ReadUsage(pid, maxChildren int) (Usage, error) {
 	if err != nil {
 		return u, fmt.Errorf("read usage of process %d: %w", pid, err)
 	}
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", pid))
+	children, err := Children(pid)
 	if err != nil {
-		return u, fmt.Errorf("list children of process %d: %w", pid, err)
+		return u, err
 	}
-	children := strings.Fields(string(data))
-	for _, c := range children[:min(len(children), maxChildren)] {
-		child, err := strconv.Atoi(c)
-		if err != nil {
-			return u, fmt.Errorf("list children of process %d: %w", pid, err)
-		}
+	for _, child := range children[:min(len(children), maxChildren)] {
 		childUsage, err := processUsage(child, false)
 		if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
 			continue // it has just exited

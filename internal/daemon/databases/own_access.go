@@ -12,11 +12,7 @@ import (
 func (m *Manager) arrangeOwnAccess(ctx context.Context, c *pgx.Conn) {
 	m.accessMu.Lock()
 	defer m.accessMu.Unlock()
-	_, err := c.Exec(ctx, "SET synchronous_commit = local") // do not wait for an unreachable standby
-	if err == nil {
-		err = sqladmin.ArrangeOwnAccess(ctx, c)
-	}
-	if err != nil {
+	if err := sqladmin.ArrangeOwnAccess(ctx, c); err != nil {
 		m.n.Log.Warn("cannot update the access of pgha's roles to the databases", "err", err)
 	}
 }
@@ -25,5 +21,5 @@ func (m *Manager) arrangeOwnAccess(ctx context.Context, c *pgx.Conn) {
 func (m *Manager) admitOwnRole(ctx context.Context, c *pgx.Conn, role, condition string) error {
 	m.accessMu.Lock()
 	defer m.accessMu.Unlock()
-	return execListed(ctx, c, sqladmin.AdmitOwnRoleSQL+condition, role)
+	return sqladmin.ExecListed(ctx, c, sqladmin.AdmitOwnRoleSQL+condition, role)
 }

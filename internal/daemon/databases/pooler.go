@@ -71,7 +71,7 @@ func (m *Manager) poolerAuthJob() schedule.Job {
 	}
 	// Before the settings are read, the pooler could seem to be off.
 	applies := func() bool { return m.isPrimary() && m.n.World().SettingsRev != 0 }
-	return schedule.Job{Name: "let the pooler into databases", While: applies, On: func() any { return m.readLookupInput() },
+	return schedule.Job{Name: "let the pooler into databases", Long: true, While: applies, On: func() any { return m.readLookupInput() },
 		Every: needsInterval, Sooner: sooner, Run: run, Stop: stop}
 }
 
@@ -103,13 +103,13 @@ type poolerDatabase struct {
 	Limit, Sessions int
 }
 
-const poolerGrantsSQL = "SELECT count(*) FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass AND refobjid = to_regrole($1)"
+// fromPoolerGrants selects the privileges of the role $1.
+const fromPoolerGrants = "FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass AND refobjid = to_regrole($1)"
 
 // poolerDatabasesSQL lists the databases for the role $1. $2 comes last if $3 is set, and otherwise first.
 const poolerDatabasesSQL = `SELECT oid, datname, has_database_privilege(to_regrole($1), oid, 'CONNECT') IS TRUE, coalesce(count, 0),
 	datconnlimit, CASE WHEN datname = $2 AND datconnlimit >= 0 THEN pg_stat_get_db_numbackends(oid) ELSE 0 END
-FROM pg_database LEFT JOIN (SELECT dbid, count(*) FROM pg_shdepend
-	WHERE refclassid = 'pg_authid'::regclass AND refobjid = to_regrole($1) GROUP BY dbid) grants ON dbid = oid
+FROM pg_database LEFT JOIN (SELECT dbid, count(*) ` + fromPoolerGrants + ` GROUP BY dbid) grants ON dbid = oid
 WHERE ` + pgsession.Connectable + ` ORDER BY (datname = $2) = $3`
 
 // listPoolerDatabases returns the databases in the order of installation. A node sends clients to a lookup once it works in
@@ -174,10 +174,12 @@ func (m *Manager) changeLookups(ctx context.Context, db poolerDatabase, install,
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
 	defer cancel()
 	err = pgsession.InDatabase(ctx, m.connect, db.Name, func(c *pgx.Conn) error {
-		for _, lookup := range install {
+		if len(install) > 0 {
 			if err := m.admitOwnRole(ctx, c, pgbouncer.AuthUser, "datname = current_database()"); err != nil {
 				return err
 			}
+		}
+		for _, lookup := range install {
 			if err := execAll(ctx, c, lookup.InstallSQL()); err != nil {
 				return err
 			}
@@ -188,7 +190,7 @@ func (m *Manager) changeLookups(ctx context.Context, db poolerDatabase, install,
 				m.n.Log.Warn("cannot remove an unused function of the pooler", "database", db.Name, "err", err)
 			}
 		}
-		return c.QueryRow(ctx, poolerGrantsSQL+" AND dbid = $2", pgbouncer.AuthUser, db.OID).Scan(&grants)
+		return c.QueryRow(ctx, "SELECT count(*) "+fromPoolerGrants+" AND dbid = $2", pgbouncer.AuthUser, db.OID).Scan(&grants)
 	})
 	return grants, err
 }

@@ -39,7 +39,10 @@ func (m *Manager) admitProbe(ctx context.Context, c *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
-	if err := execListed(ctx, c, probeRoleSQL, patroni.ProbeUser, verifier); err != nil {
+	if _, err := c.Exec(ctx, "SET synchronous_commit = local"); err != nil { // do not wait for an unreachable standby
+		return err
+	}
+	if err := sqladmin.ExecListed(ctx, c, probeRoleSQL, patroni.ProbeUser, verifier); err != nil {
 		return fmt.Errorf("create the role %s: %w", patroni.ProbeUser, err)
 	}
 	m.arrangeOwnAccess(ctx, c)
@@ -48,14 +51,4 @@ func (m *Manager) admitProbe(ctx context.Context, c *pgx.Conn) error {
 		m.n.Log.Debug("cannot let the login probe into all databases", "err", err)
 	}
 	return nil
-}
-
-// execListed runs the statements that a query returns.
-func execListed(ctx context.Context, c *pgx.Conn, query string, args ...any) error {
-	rows, _ := c.Query(ctx, query, args...) // CollectRows returns the error
-	statements, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil || len(statements) == 0 {
-		return err
-	}
-	return execAll(ctx, c, statements)
 }

@@ -2,6 +2,7 @@ package gatekeeper
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"pgha/internal/pg/haproxy"
@@ -9,14 +10,14 @@ import (
 
 // vouching is what the router knows of HAProxy's table of roles. The zero value means that the table is empty.
 type vouching struct {
-	workers   string    // of the HAProxy that has the table
+	workers   []int     // of the HAProxy that has the table
 	since     time.Time // from when the table has been filled without a gap
 	renewedAt time.Time
 }
 
 // plan reports whether to renew the table, and whether to send the route again because a check may have changed it.
-func (v *vouching) plan(workers string, now time.Time) (renew, resend bool) {
-	if workers == "" || workers != v.workers || now.Sub(v.renewedAt) >= haproxy.RoleTTL {
+func (v *vouching) plan(workers []int, now time.Time) (renew, resend bool) {
+	if len(workers) == 0 || !slices.Equal(workers, v.workers) || now.Sub(v.renewedAt) >= haproxy.RoleTTL {
 		v.workers, v.since = workers, now
 	}
 	resend = now.Sub(v.since) < routeSettleTime

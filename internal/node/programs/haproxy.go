@@ -2,16 +2,15 @@ package programs
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"pgha/internal/base/host"
+	"pgha/internal/base/procstat"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
@@ -29,16 +28,16 @@ func (m *Manager) HAProxyMaster() haproxy.Master {
 	return haproxy.Master{Socket: m.haproxyMasterSocket()}
 }
 
-// HAProxyWorkers returns a value that changes with each start and reload of HAProxy, even by a signal. It is "" if unknown.
-func (m *Manager) HAProxyWorkers() string {
-	pids, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", m.HAProxy.Status().PID))
-	return string(pids)
+// HAProxyWorkers returns the workers' PIDs, or nil if they are unknown. They change with each start and reload, even by a signal.
+func (m *Manager) HAProxyWorkers() []int {
+	pids, _ := procstat.Children(m.HAProxy.Status().PID)
+	return pids
 }
 
 // newestHAProxyWorker returns the PID of the worker that accepts new sessions.
 func (m *Manager) newestHAProxyWorker(ctx context.Context) (int, error) {
-	if pids := strings.Fields(m.HAProxyWorkers()); len(pids) == 1 {
-		return strconv.Atoi(pids[0])
+	if pids := m.HAProxyWorkers(); len(pids) == 1 {
+		return pids[0], nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -135,11 +135,11 @@ func createDatabase(ctx context.Context, conn *pgx.Conn, d NewDatabase) error {
 			return fmt.Errorf("create database: %w", err)
 		}
 	}
-	if err := execListed(ctx, conn, admitMonitorsSQL+"datname = $1", d.Name); err != nil {
+	if err := ExecListed(ctx, conn, admitMonitorsSQL+"datname = $1", d.Name); err != nil {
 		return fmt.Errorf("let the monitoring users into database %s: %w", d.Name, err)
 	}
 	// PgBouncer 1.18 looks up the first client's password in the new database.
-	if err := execListed(ctx, conn, AdmitOwnRoleSQL+"datname = $2", "pgha_pooler", d.Name); err != nil {
+	if err := ExecListed(ctx, conn, AdmitOwnRoleSQL+"datname = $2", "pgha_pooler", d.Name); err != nil {
 		return fmt.Errorf("let the pooler into database %s: %w", d.Name, err)
 	}
 	for _, sql := range []string{

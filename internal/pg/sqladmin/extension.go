@@ -24,5 +24,5 @@ WHERE oid IN (SELECT objid FROM part UNION SELECT extnamespace FROM part) AND pr
 // ShareExtension gives the existing users of a database the access to an extension that [CreateUser] would give them now.
 // conn has an open transaction.
 func ShareExtension(ctx context.Context, conn *pgx.Conn, name string) error {
-	return execListed(ctx, conn, shareExtensionSQL, name)
+	return ExecListed(ctx, conn, shareExtensionSQL, name)
 }

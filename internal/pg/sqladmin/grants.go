@@ -40,14 +40,14 @@ UNION ALL SELECT format('GRANT CONNECT%s ON DATABASE %I TO %I', CASE WHEN NOT $2
 // grantDatabase gives u access to the database of conn.
 func grantDatabase(ctx context.Context, conn *pgx.Conn, u NewUser) error {
 	for _, query := range []string{ownerDefaultsSQL, grantsSQL} {
-		if err := execListed(ctx, conn, query, u.Name, u.ReadOnly); err != nil {
+		if err := ExecListed(ctx, conn, query, u.Name, u.ReadOnly); err != nil {
 			return err
 		}
 	}
 	if err := grantLargeObjects(ctx, conn, u); err != nil {
 		return err
 	}
-	return execListed(ctx, conn, shareFutureSQL, u.Name)
+	return ExecListed(ctx, conn, shareFutureSQL, u.Name)
 }
 
 // createdUsers defines created: the users of [CreateUser], which have CONNECT and the owner's default privileges on tables and sequences.
@@ -127,11 +127,11 @@ WHERE NOT internal AND grantee NOT IN (datdba, o.owner) AND (o.oid > grantee OR 
 func CompleteGrants(ctx context.Context, conn *pgx.Conn) error {
 	return pgx.BeginFunc(ctx, conn, func(pgx.Tx) error {
 		for _, query := range []string{laterSchemasSQL, missedObjectsSQL, shareWithOwnerSQL} {
-			if err := execListed(ctx, conn, query); err != nil {
+			if err := ExecListed(ctx, conn, query); err != nil {
 				return err
 			}
 		}
-		return execListed(ctx, conn, shareFutureSQL, "")
+		return ExecListed(ctx, conn, shareFutureSQL, "")
 	})
 }
 
@@ -140,8 +140,8 @@ func queryStrings(ctx context.Context, conn *pgx.Conn, query string, args ...any
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }
 
-// execListed runs the statements that a query returns.
-func execListed(ctx context.Context, conn *pgx.Conn, query string, args ...any) error {
+// ExecListed runs the statements that a query returns.
+func ExecListed(ctx context.Context, conn *pgx.Conn, query string, args ...any) error {
 	sql, err := queryStrings(ctx, conn, query, args...)
 	if err != nil {
 		return err

@@ -28,7 +28,7 @@ const allowLargeObjectsSQL = "SELECT format('GRANT" + largeObjectMakers + "TO %I
 // pg_dump would fail at its objects.
 func grantLargeObjects(ctx context.Context, conn *pgx.Conn, u NewUser) error {
 	if u.ReadOnly {
-		return execListed(ctx, conn, reserveLargeObjectsSQL)
+		return ExecListed(ctx, conn, reserveLargeObjectsSQL)
 	}
-	return execListed(ctx, conn, allowLargeObjectsSQL, u.Name)
+	return ExecListed(ctx, conn, allowLargeObjectsSQL, u.Name)
 }

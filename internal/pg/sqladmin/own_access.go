@@ -34,7 +34,7 @@ const (
 // connect throughout. A restored dump can bring back a grant to [AccessRole] long after they have left it.
 func ArrangeOwnAccess(ctx context.Context, conn *pgx.Conn) error {
 	for _, query := range []string{joinAccessRoleSQL, moveGrantsSQL, leaveAccessRoleSQL} {
-		if err := execListed(ctx, conn, query); err != nil {
+		if err := ExecListed(ctx, conn, query); err != nil {
 			return fmt.Errorf("move the privilege CONNECT between pgha's roles and %s: %w", AccessRole, err)
 		}
 	}

@@ -113,7 +113,7 @@ func (r Recreation) createMissingRoles(ctx context.Context, roles []string) (mis
 		if err != nil {
 			return err
 		}
-		return execListed(ctx, conn, "SELECT format('CREATE ROLE %I', unnest($1::text[]))", missing)
+		return ExecListed(ctx, conn, "SELECT format('CREATE ROLE %I', unnest($1::text[]))", missing)
 	})
 	return missing, err
 }

@@ -150,7 +150,7 @@ func createUser(ctx context.Context, conn *pgx.Conn, u NewUser) error {
 	}
 	err := execAll(ctx, conn, sql...)
 	if err == nil && u.Monitor {
-		err = execListed(ctx, conn, admitMonitorsSQL+"rolname = $1", u.Name)
+		err = ExecListed(ctx, conn, admitMonitorsSQL+"rolname = $1", u.Name)
 	}
 	if err == nil && u.ActsAs != "" {
 		err = actAs(ctx, conn, u)
@@ -329,7 +329,7 @@ func dropUser(ctx context.Context, conn *pgx.Conn, dial Dial, name string, r rol
 				}
 				if err == nil && len(sql) > 0 { // the database has a new owner
 					err = pgx.BeginFunc(ctx, conn, func(pgx.Tx) error {
-						return cmp.Or(execListed(ctx, conn, shareWithOwnerSQL), execListed(ctx, conn, shareFutureSQL, name))
+						return cmp.Or(ExecListed(ctx, conn, shareWithOwnerSQL), ExecListed(ctx, conn, shareFutureSQL, name))
 					})
 				}
 				return err
@@ -485,7 +485,7 @@ ORDER BY target NULLS FIRST, oid DESC LIMIT 1`
 // PostgreSQL applies only the settings and the connection limit of the role that logs in, so u gets a copy of the target's.
 func actAs(ctx context.Context, conn *pgx.Conn, u NewUser) error {
 	for _, query := range []string{copyLimitSQL, copySettingsSQL} {
-		if err := execListed(ctx, conn, query, u.Name, u.ActsAs); err != nil {
+		if err := ExecListed(ctx, conn, query, u.Name, u.ActsAs); err != nil {
 			return err
 		}
 	}
