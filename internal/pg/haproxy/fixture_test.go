@@ -41,6 +41,7 @@ type fakeNode struct {
 	Server
 	role         atomic.Int32
 	stalled      atomic.Bool  // checks get no answer
+	daemonDown   atomic.Bool  // the checks of pgha fail, and Patroni still answers
 	clientSerial atomic.Value // string; of the last check's certificate
 	release      chan struct{}
 
@@ -124,6 +125,8 @@ func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		n.primaryChecks.Add(1)
 	}
 	switch {
+	case r.URL.Path == "/v1/hello" && n.daemonDown.Load():
+		w.WriteHeader(http.StatusInternalServerError)
 	case r.URL.Path == "/primary" && role == rolePrimary:
 		_, _ = io.WriteString(w, `{"state": "running", "role": "master"}`)
 	case r.URL.Path == "/primary" && role == rolePromoting, r.URL.Path == "/replica" && role == roleReplica:

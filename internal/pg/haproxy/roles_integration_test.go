@@ -46,3 +46,25 @@ func TestChecksKeepTheirConnection(t *testing.T) {
 		return nil
 	})
 }
+
+// TestFailoverWithoutDaemon lets the local Patroni claim to be the primary after its replacement, as it does without etcd.
+func TestFailoverWithoutDaemon(t *testing.T) {
+	t.Parallel()
+	p, _, n1, n2 := startProxyWithPair(t)
+	old := openSession(t, p.conf.Ports.ReadWrite)
+	n1.daemonDown.Store(true)
+	n1.role.Store(roleNone)
+	p.waitStatus(t, map[string]bool{"be_live/pgha": false, "be_primary/n1": false})
+	n1.role.Store(rolePrimary)
+	p.waitStatus(t, map[string]bool{"be_primary/n1": true})
+	must.Succeed(t, old.echo()) // pgha and Patroni may only be restarting
+
+	n2.role.Store(rolePrimary)
+	p.waitStatus(t, map[string]bool{"be_primary/n1": false, "be_primary/n2": true})
+	current := openSession(t, p.conf.Ports.ReadWrite)
+	if current.node != "n2" {
+		t.Errorf("a new session went to %s", current.node)
+	}
+	wait.Until(t, "the end of the session to the replaced primary", func() bool { return old.echo() != nil })
+	must.Succeed(t, current.echo())
+}
