@@ -45,6 +45,10 @@ var guards = map[string]guard{
 	"operation snapshot-restore .repository":    {"main.repositoryChoice", "take-over"},
 	"operation site-move .repository":           {"main.repositoryChoice", "take-over"},
 
+	"operation restore .offline":  {"main.restoreCommand", "offline"},
+	"operation db-create .locale": {"main.dbCommand", "locale"},
+	"operation db-drop .locale":   {"main.dbCommand", "locale"},
+
 	"task make-backup .routine":   {"node.IsRoutineOn", "Version"},
 	"task check-restore .routine": {"node.IsRoutineOn", "Version"},
 	"task scan-data .pass":        {"integrity.exclusionReason", "Version"},
@@ -53,6 +57,7 @@ var guards = map[string]guard{
 
 	"task compare-data":     {"integrity.exclusionReason", "Version"},
 	"task read-small-files": {"integrity.exclusionReason", "Version"},
+	"task has-checksums":    {"integrity.isOlderVersion", "CodeBadRequest"},
 	"task find-truncated":   {"integrity.exclusionReason", "Version"},
 	"task find-truncations": {"integrity.isOlderVersion", "CodeBadRequest"},
 	"task clear-map":        {"rolling.evaluate", "RequireOneVersion"},

@@ -17,7 +17,8 @@ func TestDriftBlamesTheOddClock(t *testing.T) {
 		"n1": {3 * time.Second, 4 * time.Second},
 	} {
 		got := ""
-		for _, c := range driftingClocks(o, map[string]api.Report{"n1": {}, "n2": {ClockOffset: offsets[0]}, "w": {ClockOffset: offsets[1]}}) {
+		reports := map[string]api.Report{"n1": {}, "n2": {ClockOffset: offsets[0]}, "w": {ClockOffset: offsets[1]}}
+		for _, c := range driftingClocks(o, reports) {
 			got += c.Node
 		}
 		if got != want {

@@ -39,7 +39,8 @@ func describeOutage(o observation, f nextstep.Facts, v verdict) verdict {
 		v.outage = api.CodePrimaryUnreachable
 		v.text = fmt.Sprintf("the primary %s does not answer: clients cannot write through this node", o.unreachableLeader)
 		if slices.Contains(unreachableNames(o.members, isCutOff), o.unreachableLeader) {
-			v.durability = api.Promise{Mode: v.durability.Mode, Text: "not known here, because " + o.unreachableLeader + " may still be serving"}
+			text := "not known here, because " + o.unreachableLeader + " may still be serving"
+			v.durability = api.Promise{Mode: v.durability.Mode, Text: text}
 		}
 	case o.leader == "":
 		v.outage, v.text = api.CodeNoPrimary, "there is no primary: clients cannot write"

@@ -36,7 +36,8 @@ func TestBrokenPathIsNoStoppedNode(t *testing.T) {
 		if v.health != tc.health || !strings.Contains(v.text, tc.text) || !strings.Contains(v.todo[0], "MTU") {
 			t.Errorf("%s: %s: %s: %q", name, v.health, v.text, v.todo)
 		}
-		if advice := fmt.Sprint(v.todo, v.next, v.conditions, v.durability, o.members[tc.cutOff[0]].EtcdText()); harmful.MatchString(advice) {
+		advice := fmt.Sprint(v.todo, v.next, v.conditions, v.durability, o.members[tc.cutOff[0]].EtcdText())
+		if harmful.MatchString(advice) {
 			t.Errorf("%s: %s", name, advice)
 		}
 		if got := v.conditions.With(api.CodeMemberUnreachable); len(got) != len(tc.cutOff) {
