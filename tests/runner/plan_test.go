@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"pgha/tests/must"
 )
 
 func sampleCatalog(t *testing.T) catalog {
@@ -81,6 +83,22 @@ func TestTiersNameExistingTests(t *testing.T) {
 	for _, entry := range listed {
 		if len(all.only(entry)) == 0 {
 			t.Errorf("tiers.go lists %s, which is neither a test nor a directory with tests", entry)
+		}
+	}
+}
+
+func TestUpgradeFromReleaseIsNeverRetried(t *testing.T) {
+	all, err := readCatalog(os.DirFS("../.."))
+	must.Succeed(t, err)
+	released := all.only("TestReleased")
+	if len(released) == 0 {
+		t.Fatal("TestReleased does not exist")
+	}
+	for tier, groups := range tiers(released, 1) {
+		for _, g := range groups {
+			if len(g.tests) > 0 && g.job(nil, "").retry {
+				t.Errorf("the tier %s retries it", tier)
+			}
 		}
 	}
 }

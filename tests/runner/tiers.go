@@ -61,8 +61,8 @@ func tiers(all catalog, lanes int) map[string][]group {
 	return map[string][]group{
 		"test": {
 			{log: "test", tests: predictable.at(basic), parallel: 2, noRetry: true},
-			// TestReleased asserts that no client sees an error, which depends on scheduling.
-			{log: "test-upgrade", tests: all.only("tests/upgrade").at(basic), parallel: 1},
+			// TestReleased has its own group, so that it starts at once. A retry would hide an upgrade that fails only at times.
+			{log: "test-upgrade", tests: all.only("tests/upgrade").at(basic), parallel: 1, noRetry: true},
 			{log: "test-concurrent", tests: concurrent.at(basic), parallel: 2},
 		},
 		"full": {
