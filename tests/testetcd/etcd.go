@@ -5,11 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
+
+	"pgha/tests/must"
 )
 
 // Start starts etcd with its data in dir. stop closes the client and the server.
@@ -38,4 +41,21 @@ func Start(dir string) (c *clientv3.Client, stop func() error, err error) {
 		defer e.Close()
 		return c.Close()
 	}, nil
+}
+
+// New returns the client of an etcd that runs until the test ends.
+func New(t testing.TB) *clientv3.Client {
+	t.Helper()
+	c, stop, err := Start(t.TempDir())
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, stop()) })
+	return c
+}
+
+// Put writes a key and returns its revision.
+func Put(t testing.TB, c *clientv3.Client, key, value string, options ...clientv3.OpOption) int64 {
+	t.Helper()
+	response, err := c.Put(t.Context(), key, value, options...)
+	must.Succeed(t, err)
+	return response.Header.Revision
 }

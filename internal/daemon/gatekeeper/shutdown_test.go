@@ -1,6 +1,13 @@
 package gatekeeper
 
-import "testing"
+import (
+	"log/slog"
+	"strings"
+	"testing"
+
+	"pgha/tests/must"
+	"pgha/tests/testetcd"
+)
 
 func TestDecideStalledShutdown(t *testing.T) {
 	for _, c := range []struct {
@@ -22,5 +29,25 @@ func TestDecideStalledShutdown(t *testing.T) {
 		if got := decideStalledShutdown(o); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
+	}
+}
+
+func TestShutdownForRestoreIsNotKilled(t *testing.T) {
+	k := newKeeper()
+	k.n.Config.Postgres.DataDir = t.TempDir() // only processes in it are killed
+	k.n.SetEtcd(testetcd.New(t), nil)
+	var log strings.Builder
+	k.n.Log = slog.New(slog.NewTextHandler(&log, nil))
+	kills := func() bool {
+		must.Succeed(t, (&reactor{g: k}).endStalledShutdown(t.Context(), livePostmaster(t)))
+		return strings.Contains(log.String(), "killing PostgreSQL")
+	}
+	release := k.host.Holds.HoldPatroni(true, func() string { return "a restore" })
+	if kills() {
+		t.Error("a restore's shutdown was killed")
+	}
+	release()
+	if !kills() {
+		t.Error("another stalled shutdown was not killed")
 	}
 }

@@ -25,6 +25,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
+	"pgha/tests/must"
 )
 
 var members = []cluster.Member{{Name: "n1", Role: cluster.RoleData}, {Name: "n2", Role: cluster.RoleData}}
@@ -168,27 +169,7 @@ func TestRequireReader(t *testing.T) {
 		s := newTestServer(t)
 		s.n.SetWorld(node.World{Members: members})
 		setCredentials(t, "sesame", "token", s)
-		ca, err := pki.NewCA(s.n.State.ClusterID, "shop", time.Now())
-		if err != nil {
-			t.Fatal(err)
-		}
-		cert := func(role pki.Role) *tls.ConnectionState {
-			id := pki.Identity{ClusterID: s.n.State.ClusterID, Node: "n1", Role: role}
-			_, csr, err := pki.NewKeyAndCSR(id.Node)
-			if err != nil {
-				t.Fatal(err)
-			}
-			signed, err := ca.Sign(csr, pki.LeafSpec{Identity: id, CommonName: id.Node}, time.Now())
-			if err != nil {
-				t.Fatal(err)
-			}
-			block, _ := pem.Decode(signed)
-			leaf, err := x509.ParseCertificate(block.Bytes)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return &tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}, VerifiedChains: [][]*x509.Certificate{{leaf}}}
-		}
+		cert := func(role pki.Role) *tls.ConnectionState { return connectionOf(t, s, role, time.Now()) }
 		basicAuth := func(user, password string) func(*http.Request) {
 			return func(r *http.Request) { r.SetBasicAuth(user, password) }
 		}
@@ -263,5 +244,53 @@ func TestSessionFromFastClockEnds(t *testing.T) {
 	claims := sessionClaims{Begins: issued.Unix(), Ends: issued.Add(time.Hour).Unix()}
 	if !claims.isValid(issued.Add(-time.Second)) || claims.isValid(issued.AddDate(-1, 0, 0)) {
 		t.Error("a session must survive a small correction of the clock, and end with a large one")
+	}
+}
+
+// connectionOf returns a verified connection with a new certificate of n1.
+func connectionOf(t *testing.T, s *Server, role pki.Role, issued time.Time) *tls.ConnectionState {
+	t.Helper()
+	id := pki.Identity{ClusterID: s.n.State.ClusterID, Node: "n1", Role: role}
+	ca, err := pki.NewCA(id.ClusterID, "shop", issued)
+	must.Succeed(t, err)
+	_, csr, err := pki.NewKeyAndCSR(id.Node)
+	must.Succeed(t, err)
+	signed, err := ca.Sign(csr, pki.LeafSpec{Identity: id, CommonName: id.Node}, issued)
+	must.Succeed(t, err)
+	block, _ := pem.Decode(signed)
+	leaf, err := x509.ParseCertificate(block.Bytes)
+	must.Succeed(t, err)
+	return &tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}, VerifiedChains: [][]*x509.Certificate{{leaf}}}
+}
+
+func TestCertificateMustFitMember(t *testing.T) {
+	joined := time.Now()
+	earlier := joined.Add(-time.Hour)
+	for _, tc := range []struct {
+		name   string
+		role   pki.Role
+		issued time.Time
+		listed cluster.NodeRole
+		access node.Access
+		want   bool
+	}{
+		{"a data node", pki.RoleNode, joined, cluster.RoleData, node.DataMembers, true},
+		{"a witness", pki.RoleWitness, joined, cluster.RoleWitness, node.Members, true},
+		{"a witness listed as a data node", pki.RoleWitness, joined, cluster.RoleData, node.DataMembers, false},
+		{"a data node listed as a witness", pki.RoleNode, joined, cluster.RoleWitness, node.DataMembers, false},
+		{"a replaced host", pki.RoleNode, earlier, cluster.RoleData, node.Members, false},
+		{"the operator", pki.RoleAdmin, joined, cluster.RoleData, node.Readers, true},
+		{"the operator of a replaced host", pki.RoleAdmin, earlier, cluster.RoleData, node.Readers, false},
+	} {
+		s := newTestServer(t)
+		s.n.SetWorld(node.World{Members: []cluster.Member{{Name: "n1", Role: tc.listed, JoinedAt: joined}}})
+		served := false
+		endpoint := tc.access.Allow("GET /x", func(http.ResponseWriter, *http.Request) { served = true })
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/x", nil)
+		r.TLS = connectionOf(t, s, tc.role, tc.issued)
+		s.withAccessControl(endpoint).ServeHTTP(w, r)
+		if served != tc.want {
+			t.Errorf("%s: %d %s", tc.name, w.Code, w.Body)
+		}
 	}
 }

@@ -2,6 +2,7 @@ package programs
 
 import (
 	"log/slog"
+	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -9,9 +10,12 @@ import (
 	"time"
 
 	"pgha/internal/base/poll"
+	"pgha/internal/gate"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/supervisor"
+	"pgha/tests/must"
+	"pgha/tests/testetcd"
 )
 
 func TestDecideSetAside(t *testing.T) {
@@ -85,5 +89,32 @@ func TestSetAsideResetsFailedPatroni(t *testing.T) {
 	}
 	if st := ps.Patroni.Status().State; st != supervisor.Stopped {
 		t.Errorf("it is %s, and the reconciler does not start it", st)
+	}
+}
+
+// The cached view may be older than a promotion that happens while PostgreSQL stops.
+func TestDiscardRereadsPrimary(t *testing.T) {
+	m, c := newTestManager(t), testetcd.New(t)
+	m.n.SetEtcd(c, nil)
+	m.n.SetWorld(node.World{View: patroni.ClusterView{Leader: "n2"}})
+	m.n.Config.Postgres.DataDir = t.TempDir()
+	var err error
+	m.Patroni, err = supervisor.New(supervisor.Spec{
+		Name: "patroni", Path: "/bin/false", Marker: t.Name(), RunDir: m.n.Paths.Run,
+		LogFile: filepath.Join(m.n.Paths.Log, "log"), LogMax: logMax, LogKeep: logKeep,
+	}, m.n.Log)
+	must.Succeed(t, err)
+	for _, tc := range []struct {
+		owner, leader string
+		kept          bool
+	}{{"n1", "n2", true}, {"n2", "n1", true}, {"n2", "n2", false}} {
+		table := filepath.Join(m.n.Config.Postgres.DataDir, "table")
+		writeFile(t, table, "rows")
+		testetcd.Put(t, c, m.n.GateKey(), gate.Record{Owner: tc.owner, PromiseMS: 1, State: gate.Open}.Encode())
+		testetcd.Put(t, c, patroni.Prefix(m.n.Config.Cluster)+patroni.KeyLeader, tc.leader)
+		refusal := m.Discard(t.Context(), "n2")
+		if _, err := os.Stat(table); (err == nil) != tc.kept || (refusal != nil) != tc.kept {
+			t.Errorf("%+v: %v; the table: %v", tc, refusal, err)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"encoding/binary"
 	"errors"
 	"io/fs"
 	"log/slog"
@@ -137,4 +138,42 @@ func TestCleanupProblemClearsWithoutFormerData(t *testing.T) {
 	if len(n.Problems()) > 0 {
 		t.Errorf("the node still reports %v", n.Problems())
 	}
+}
+
+// writeMinimalData writes the files by which a data directory counts as complete.
+func writeMinimalData(t *testing.T, dir string) {
+	t.Helper()
+	control, err := binary.Append(nil, binary.NativeEndian, struct {
+		SystemID                uint64
+		Version, Catalog, State uint32
+	}{7000000000000000001, 1300, 202209061, 1})
+	must.Succeed(t, err)
+	must.Succeed(t, os.MkdirAll(filepath.Join(dir, "global"), 0o700))
+	must.Succeed(t, os.WriteFile(filepath.Join(dir, "global", "pg_control"), control, 0o600))
+	must.Succeed(t, os.WriteFile(filepath.Join(dir, "PG_VERSION"), []byte("15\n"), 0o600))
+}
+
+func TestFormerDataOutlastsDamage(t *testing.T) {
+	parent := t.TempDir()
+	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	n.Config.Postgres.DataDir = filepath.Join(parent, "data")
+	withEtcd(t, n)
+	m := New(n, Host{})
+	m.currentJob = "" // the cleanup at startup has ended
+	former := formerData{"data.aside", time.Now().Add(-2 * formerDataTTL)}
+	writeMinimalData(t, filepath.Join(parent, former.name))
+	must.Succeed(t, m.saveState(t.Context(), restoreState{Forks: []timelineFork{{At: former.at, Node: "n1", Aside: former.name}}}, 0))
+	expectKept := func(when string, want bool) {
+		t.Helper()
+		refusal := m.expireFormerData(t.Context(), &formerDataWatch{former, former.at})
+		if _, err := os.Stat(filepath.Join(parent, former.name)); (err == nil) != want {
+			t.Fatalf("%s: kept is %t, %v", when, !want, refusal)
+		}
+	}
+	expectKept("the live data is lost", true)
+	writeMinimalData(t, n.Config.Postgres.DataDir)
+	n.SetWorld(node.World{Data: map[string]api.DataState{"n1": {Reported: "invalid page"}}})
+	expectKept("the primary is damaged", true)
+	n.SetWorld(node.World{})
+	expectKept("the primary is intact", false)
 }

@@ -16,9 +16,7 @@ import (
 // withEtcd gives a node an etcd of its own.
 func withEtcd(t *testing.T, n *node.Node) {
 	t.Helper()
-	c, stop, err := testetcd.Start(t.TempDir())
-	must.Succeed(t, err)
-	t.Cleanup(func() { must.Succeed(t, stop()) })
+	c := testetcd.New(t)
 	n.SetEtcd(c, cluster.NewStore(c, n.State.ClusterID))
 }
 

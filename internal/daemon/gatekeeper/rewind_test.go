@@ -1,0 +1,40 @@
+package gatekeeper
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+
+	"pgha/internal/node/keep"
+)
+
+// A launcher may rewind after 200, and after 404, which it takes for an older daemon.
+func TestRewindCheckStatus(t *testing.T) {
+	for _, tc := range []struct {
+		name, query string
+		action      keep.Action
+		err         error
+		want        int
+	}{
+		{"a rewind", "occasion=diverged", keep.Rewind, nil, http.StatusOK},
+		{"kept data", "occasion=diverged", keep.MoveAside, nil, http.StatusOK},
+		{"a refusal", "occasion=diverged", keep.Stay, nil, http.StatusConflict},
+		{"no verdict", "occasion=diverged", "", errors.New("no quorum"), http.StatusServiceUnavailable},
+		{"a rewind under the launcher of 0.5.0", "", keep.Rewind, nil, http.StatusOK},
+		{"kept data under the launcher of 0.5.0", "", keep.MoveAside, nil, http.StatusConflict},
+	} {
+		k := newKeeper()
+		k.host.CheckRewind = func(context.Context, url.Values) (keep.Verdict, error) {
+			return keep.Verdict{Action: tc.action}, tc.err
+		}
+		w := httptest.NewRecorder()
+		k.serveRewindCheck(w, httptest.NewRequest(http.MethodGet, "/v1/rewind?"+tc.query, nil))
+		if w.Code != tc.want || w.Code == http.StatusOK && !strings.HasPrefix(w.Body.String(), string(tc.action)) {
+			t.Errorf("%s: %d %q, want %d", tc.name, w.Code, w.Body, tc.want)
+		}
+	}
+}
