@@ -35,13 +35,13 @@ func (r *run) runAction(t *testing.T, s step) {
 		r.powerOff(t, allHosts...)
 		r.powerOn(t, allHosts...)
 	case backup:
-		clustertest.Must(t, r.backUp(t, s.host, s.variant))
+		clustertest.Must(t, r.backUp(t, s.host, s.fullBackup))
 	case reloadSetting:
 		r.setParameter(t, s.host, "work_mem", 5000+len(r.stepStarts))
 	case restartSetting:
 		// Recovery depends on both limits, and earlier backups have a lower value.
 		name := "max_prepared_transactions"
-		if s.variant {
+		if s.raisesLockLimit {
 			name = "max_locks_per_transaction"
 		}
 		r.setParameter(t, s.host, name, 320+len(r.stepStarts), "--restart")

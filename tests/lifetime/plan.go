@@ -82,15 +82,29 @@ var kinds = []struct {
 	{kind{bulkWrite, ""}, 10},
 }
 
+// options select between the two forms of some actions.
+type options struct {
+	fullBackup      bool // backup: not an incremental one
+	raisesLockLimit bool // restartSetting: of locks, not of prepared transactions
+	undoDiscards    bool // restoreUndo: with --discard
+	fixtureTable    bool // restoreTable: the fixture's partitioned table, not the writer's
+}
+
+// randomOptions draws once, because an action reads at most one option.
+func randomOptions(random *rand.Rand) options {
+	on := random.IntN(2) == 0
+	return options{fullBackup: on, raisesLockLimit: on, undoDiscards: on, fixtureTable: on}
+}
+
 // step holds all random choices of one step, so that a seed gives the same commands on a machine of any speed.
 type step struct {
 	kind
+	options
 	disturbance     disturbance // precedes the other actions
 	siteAction      action      // precedes the action, or is ""
 	bootOrder       []string    // of the first site's hosts in siteAction
 	host            string      // the data node on which commands run
 	idle            bool        // no client writes during the action
-	variant         bool        // selects between two forms of the action, such as a full and an incremental backup
 	hasRestorePoint bool        // the step ends with a restore point
 	targetStep      int         // the earlier step that contains the target
 	fraction        float64     // the position of a target time in that step, and of the inner point in the restorable range
@@ -134,7 +148,7 @@ func newPlan(seed uint64, n int) plan {
 	for i := 1; i <= n; i++ {
 		s := step{
 			kind: randomKind(random, canUndo(steps)), host: []string{"n1", "n2"}[random.IntN(2)],
-			idle: random.IntN(4) == 0, variant: random.IntN(2) == 0, targetStep: random.IntN(i), fraction: random.Float64(),
+			idle: random.IntN(4) == 0, options: randomOptions(random), targetStep: random.IntN(i), fraction: random.Float64(),
 		}
 		if i == position {
 			s.kind = required

@@ -72,7 +72,7 @@ func (r *run) checkSideInstance(t *testing.T, host, output string, goal target) 
 func (r *run) restoreCluster(t *testing.T, s step) {
 	start := time.Now()
 	if s.action == restoreUndo {
-		r.pgha(t, s.host, "restore", "undo", "--yes", fmt.Sprint("--discard=", s.variant))
+		r.pgha(t, s.host, "restore", "undo", "--yes", fmt.Sprint("--discard=", s.undoDiscards))
 		r.checkNewBranch(t, start, target{"the state before the last restore", finalState(r.model.currentBranch() - 1)})
 		return
 	}
@@ -104,7 +104,7 @@ func (r *run) checkNewBranch(t *testing.T, start time.Time, goal target) {
 func (r *run) restoreTable(t *testing.T, s step) {
 	const tables = " FROM pg_class WHERE relkind IN ('r', 'p') AND NOT relispartition"
 	table, database, read := "t", testbed.AppDatabase, r.Read
-	if s.variant {
+	if s.fixtureTable {
 		table, database, read = `"sales ""north\east""".orders`, r.Fixture.Database(), r.Fixture.Read
 	}
 	// pgha refuses to overwrite the copy of an earlier restore to the same second.
@@ -118,12 +118,12 @@ func (r *run) restoreTable(t *testing.T, s step) {
 		wrongData.Fatalf(t, "the restore of %s created no table", table)
 	}
 	var got rows
-	if s.variant {
+	if s.fixtureTable {
 		got = r.readOrders(t, wrongData, s.host, created).changes
 	} else {
 		got = r.readIDs(t, wrongData, s.host, created)
 	}
-	checkRestored(t, r.model.filter(func(id int64) bool { return isFixtureChange(id) == s.variant }), got, goal)
+	checkRestored(t, r.model.filter(func(id int64) bool { return isFixtureChange(id) == s.fixtureTable }), got, goal)
 }
 
 // runRestoreCheck can verify only the report, because pgha deletes the restored copy.
