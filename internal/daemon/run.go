@@ -42,7 +42,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 		err = d.keeper.Install(ctx, gatekeeper.Host{
 			Log: d.opts.Log, Owners: d.owners, Watcher: d.watcher, Programs: d.programs, Holds: &d.holds,
 			BeforePromote: d.backups.RearchiveBeforePromotion, BeforeStop: d.backups.UnblockShutdown,
-			WasReplica: d.image.Replica, DistrustReason: d.etcd.DistrustReason(),
+			WasReplica: d.image.Replica, DistrustReason: d.etcd.DistrustReason(), EtcdBlocker: d.etcd.PromotionBlocker,
 			EtcdVerified: d.etcd.IsVerified, ConfigureHeartbeat: d.heartbeatConfigFunc(), OnTrial: d.image.OnTrial,
 			CheckRewind: integrity.NewRewindGuard(d.Node).Answer,
 		})

@@ -82,8 +82,8 @@ func (l *Local) DistrustReason() string {
 	return l.hashMismatch
 }
 
-// promotionBlocker returns why this node must not be promoted until other members return or its own member is replaced, or "".
-func (l *Local) promotionBlocker() string {
+// PromotionBlocker returns why this node must not be promoted until other members return or its own member is replaced, or "".
+func (l *Local) PromotionBlocker() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.hashMismatch != "" || l.hashChecked.Load() {
@@ -92,9 +92,9 @@ func (l *Local) promotionBlocker() string {
 	return l.hashInconclusive
 }
 
-// saveHashCheckResult writes the current result for Patroni and the next daemon.
+// saveHashCheckResult writes the current result for the next daemon, and for a Patroni that pgha 0.5.0 started.
 func (l *Local) saveHashCheckResult() {
-	reason := l.promotionBlocker()
+	reason := l.PromotionBlocker()
 	if reason == "" && !l.hashChecked.Load() {
 		return
 	}
@@ -147,7 +147,7 @@ func (l *Local) compareEtcdHashes(ctx context.Context, srv *embedded.Server, ela
 	checkCtx, cancel := context.WithTimeout(ctx, leaderPassTimeout)
 	defer cancel()
 	c, err := srv.Compare(checkCtx)
-	blocker := l.promotionBlocker()
+	blocker := l.PromotionBlocker()
 	conclusive := decideHashCheckDone(c, err, elapsed, blocker != "")
 	delay, done := hashCheckInterval, l.hashChecked.Load() || conclusive
 	switch {

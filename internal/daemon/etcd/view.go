@@ -120,5 +120,5 @@ func (l *Local) report(ctx context.Context, r *api.Report) {
 		}
 	}
 	r.Etcd.Differs = l.DistrustReason() != ""
-	r.Etcd.Unsure = !r.Etcd.Differs && l.promotionBlocker() != ""
+	r.Etcd.Unsure = !r.Etcd.Differs && l.PromotionBlocker() != ""
 }

@@ -74,6 +74,8 @@ type Host struct {
 	DistrustReason string
 	// EtcdVerified reports whether that member's hash was compared with the others' since startup.
 	EtcdVerified func() bool
+	// EtcdBlocker returns the result of that comparison if it rules out a promotion, or "".
+	EtcdBlocker func() string
 	// OnTrial reports whether this version runs on trial during an upgrade.
 	OnTrial func() bool
 	// BeforePromote and BeforeStop are called just before the local PostgreSQL is promoted or stopped.

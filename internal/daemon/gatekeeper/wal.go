@@ -48,27 +48,38 @@ func (k *Keeper) serveWatermark(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintln(w, mark.Timeline, mark.LSN)
 }
 
-// serveWALCheck tells Patroni whether this node has all acknowledged commits: 200 if it does,
-// 409 if it is behind, and 503 if that is not known yet.
+// decideMayLead answers Patroni before it takes the leader key or writes the sync key: 200 if this node may lead, 409 if it must leave
+// the key to another, and 503 if that is not known yet. The admission comes too late: by then the sync key excludes all other nodes.
+func decideMayLead(wal gate.WALCheck, etcdVerified bool, etcdBlocker string) (status int, reason string) {
+	switch {
+	case etcdBlocker != "":
+		return http.StatusConflict, etcdBlocker
+	case wal.Refusal != "" && wal.Behind:
+		return http.StatusConflict, wal.Refusal
+	case wal.Refusal != "":
+		return http.StatusServiceUnavailable, wal.Refusal
+	case !etcdVerified:
+		return http.StatusServiceUnavailable, reasonEtcdUnverified
+	}
+	return http.StatusOK, ""
+}
+
+// serveWALCheck gives Patroni the answer of [decideMayLead].
 func (k *Keeper) serveWALCheck(w http.ResponseWriter, r *http.Request) {
-	// The last probe or etcd read may be older than Patroni's, so a refusal waits for new ones.
+	// The last probe or etcd read may be older than Patroni's, so a refusal for the WAL waits for new ones.
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()
-	for {
-		check := k.Gate.CheckWAL()
-		if check.Refusal == "" {
-			return
-		}
+	wal := k.Gate.CheckWAL()
+	for wal.Refusal != "" && k.host.EtcdBlocker() == "" {
 		k.speedUpPolling()
 		k.Gate.Kick()
-		if poll.Sleep(ctx, 20*time.Millisecond) {
-			continue
+		if !poll.Sleep(ctx, 20*time.Millisecond) {
+			break
 		}
-		status := http.StatusServiceUnavailable
-		if check.Behind {
-			status = http.StatusConflict
-		}
-		http.Error(w, check.Refusal, status)
-		return
+		wal = k.Gate.CheckWAL()
+	}
+	verified := k.host.EtcdVerified() // first, because a comparison sets it after its result
+	if status, reason := decideMayLead(wal, verified, k.host.EtcdBlocker()); status != http.StatusOK {
+		http.Error(w, reason, status)
 	}
 }

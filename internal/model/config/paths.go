@@ -53,7 +53,7 @@ func (p Paths) EtcdFatal() string { return filepath.Join(p.Lib, "etcd-fatal.json
 func (p Paths) EtcdDiffers() string { return filepath.Join(p.Lib, "etcd-differs") }
 
 // EtcdCompared returns the path of a file that exists once the etcd member has been compared with its peers since boot. The file
-// is empty or holds the reason why this node must not be promoted. Patroni reads it.
+// is empty or holds the reason why this node must not be promoted. The next daemon and the launcher of pgha 0.5.0 read it.
 func (p Paths) EtcdCompared() string { return filepath.Join(p.Run, "etcd-compared") }
 
 // Roster returns the path of the cached member list and settings, used to start without a quorum.
