@@ -530,17 +530,6 @@ def skip_base_backup_recovery() -> None:
     ha.Ha._handle_crash_recovery = _handle_crash_recovery
 
 
-def etcd_hash_mismatch() -> Optional[str]:
-    """Returns the etcd hash mismatch that blocks promotion, '' if the hashes match, or None if no check has run since
-    boot."""
-    path = os.environ.get('PGHA_COMPARED')
-    try:
-        with open(path or os.devnull) as f:
-            return f.read()
-    except OSError:
-        return None
-
-
 def is_promoted(server: Any) -> bool:
     return is_primary_server(server) or server.role in ('master', 'promoted', 'primary')
 
@@ -614,27 +603,6 @@ def require_acknowledged_commits() -> None:
 
     def is_healthiest_node(self):
         return healthiest(self) and check_wal(self.state_handler)[0] != 409
-
-    ha.Ha.enforce_primary_role, ha.Ha.is_healthiest_node = enforce_primary_role, is_healthiest_node
-
-
-def guard_leader_key() -> None:
-    """Keeps a node that may not be promoted from taking the leader key. Before being refused, it would record in the
-    sync key that it alone has every commit, which excludes the up-to-date node from the election."""
-    from patroni import ha
-    enforce, healthiest = ha.Ha.enforce_primary_role, ha.Ha.is_healthiest_node
-
-    def enforce_primary_role(self, *args):
-        reason = '' if is_promoted(self.state_handler) else etcd_hash_mismatch()
-        if reason is None:
-            return 'waiting until this node\'s data of etcd was compared with that of the others'
-        if reason:
-            self.release_leader_key_voluntarily()
-            return 'not promoted: ' + reason
-        return enforce(self, *args)
-
-    def is_healthiest_node(self):
-        return (is_promoted(self.state_handler) or not etcd_hash_mismatch()) and healthiest(self)
 
     ha.Ha.enforce_primary_role, ha.Ha.is_healthiest_node = enforce_primary_role, is_healthiest_node
 
@@ -843,23 +811,12 @@ def verify_postmaster_detection(server: Any) -> None:
             refuse('%s in %s would %sbe its PostgreSQL once the clock is set' % (program, directory, 'not ' if expected else ''))
 
 
-def with_capped_sleep(original: Callable) -> Callable:
-    """Caps Patroni's sleep at loop_wait. It schedules by the wall clock, so a backward step would extend the sleep."""
-    def schedule_next_run(self):
-        self.next_run = min(self.next_run, sys.modules['patroni.__main__'].time.time())
-        return original(self)
-
-    return schedule_next_run
-
-
 def tolerate_clock_steps() -> None:
-    from patroni.__main__ import Patroni
     from patroni.postgresql import postmaster
     server = postmaster.PostmasterProcess
     if 'data_dir' not in inspect.signature(server._is_postmaster_process).parameters:  # otherwise Patroni checks the directory
         server._is_postmaster_process = without_start_time_check(server._is_postmaster_process, postmaster.psutil.Error)
         verify_postmaster_detection(server)
-    Patroni.schedule_next_run = with_capped_sleep(Patroni.schedule_next_run)
 
 
 def with_before_stop(original):
@@ -983,6 +940,7 @@ PATCHES = (
     Patch(patch_postmaster_environment, 'starts PostgreSQL without its environment'),
     Patch('pgha_parameters.install', 'omits parameters that are newer than itself',
           uses='ConfigHandler._postgresql ConfigHandler._server_parameters'),
+    Patch('pgha_reload.install', 'misses settings that change while PostgreSQL starts'),
     Patch('pgha_slots.pause_after_failed_login', 'retries a failed login without a pause'),
     Patch('pgha_keepalive.install', 'needs a TLS handshake for each health check'),
     Patch('pgha_dns.install', 'waits for DNS at its start'),
@@ -999,7 +957,6 @@ PATCHES = (
     Patch(keep_rolled_back_wal, uses='Ha._rewind Rewind._postgresql'),
     Patch(skip_base_backup_recovery),
     Patch(require_acknowledged_commits),
-    Patch(guard_leader_key),
     Patch(patch_tablespace_mapping, uses='Bootstrap._postgresql'),
     Patch(tolerate_clock_steps, uses='PostmasterProcess._is_postmaster_process PostmasterProcess._postmaster_pid'),
     Patch('pgha_clock.install'),

@@ -4,11 +4,9 @@ package patroni
 
 import "testing"
 
-// clockStepScript simulates a server whose start time was recorded before a clock step, and a Patroni whose last loop is an hour
-// in the future.
+// clockStepScript simulates a server whose start time was recorded before a clock step.
 const clockStepScript = `
 import subprocess, time
-from patroni import __main__
 from patroni.postgresql import postmaster
 data = sys.argv[1]
 # A server is nobody's child here: the shell that starts it ends.
@@ -20,31 +18,22 @@ def known(when, directory=data):
         f.write('%d\n%s\n%d\n' % (pid, directory, time.time() - 3600))
     args = [] if len(launcher.inspect.signature(postmaster.PostmasterProcess.from_pidfile).parameters) < 2 else ['postgres']
     print(when, postmaster.PostmasterProcess.from_pidfile(*args, data) is not None)
-class Patroni(__main__.Patroni):
-    class dcs:
-        loop_wait = 5
-    class ha:
-        watch = staticmethod(lambda seconds: print('pauses for', round(seconds)))
-    def __init__(self):
-        self.next_run = time.time() + 3600
 known('as it came:')
-Patroni().schedule_next_run()
 launcher.tolerate_clock_steps()
 known('replaced:')
 known('of another directory:', '/')
-Patroni().schedule_next_run()
 launcher.os.kill(pid, 9)
 `
 
 func TestLauncherToleratesClockSteps(t *testing.T) {
-	runLauncherScript(t, clockStepScript, "\nreplaced: True\nof another directory: False\npauses for 5\n")
+	runLauncherScript(t, clockStepScript, "\nreplaced: True\nof another directory: False\n")
 }
 
-// steppedRetryScript steps the clock by a day during a request to etcd that needs a second attempt.
+// steppedRetryScript steps the clock by a day during a request to etcd that needs a second attempt, and then back before a pause.
 const steppedRetryScript = `
 import time
 launcher.patroni_attributes()
-from patroni import utils
+from patroni import __main__, utils
 def attempt(when):
     before = time.time
     def request():
@@ -59,8 +48,18 @@ def attempt(when):
 attempt('as it came:')
 launcher.apply_patch(launcher.Patch('pgha_clock.install'))
 attempt('replaced:')
+class Patroni(__main__.Patroni):
+    class dcs:
+        loop_wait = 600
+    class ha:
+        watch = staticmethod(lambda seconds: print('oversleeps:', seconds > 600))
+    def __init__(self):
+        self.next_run = __main__.time.time()
+daemon = Patroni()
+time.time = lambda: 0
+daemon.schedule_next_run()
 `
 
 func TestLauncherIgnoresClockStepsInTimeouts(t *testing.T) {
-	runLauncherScript(t, steppedRetryScript, "\nas it came: timed out\n", "\nreplaced: answered\n")
+	runLauncherScript(t, steppedRetryScript, "\nas it came: timed out\n", "\nreplaced: answered\noversleeps: False\n")
 }

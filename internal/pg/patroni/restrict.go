@@ -22,7 +22,7 @@ var (
 
 var parameterName = regexp.MustCompile(`^\w+(\.\w+)*$`)
 
-// restrictions returns the section of the node's file that pgha_restrict reads.
+// restrictions returns the section of the node's file that pgha_restrict and pgha_reload read.
 func (c Config) restrictions() map[string]any {
 	servers, apis := map[string]any{}, map[string]any{}
 	for _, m := range c.Members {
@@ -32,7 +32,7 @@ func (c Config) restrictions() map[string]any {
 		}
 	}
 	return map[string]any{
-		"enforced": c.Restricted, "servers": servers, "apis": apis,
+		"enforced": c.Restricted, "servers": servers, "apis": apis, "shared": c.expectedShared(),
 		"parameters": tunableName.String(), "values": plainValue.String(), "options": harmlessOption.String(),
 	}
 }

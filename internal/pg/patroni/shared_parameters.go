@@ -52,6 +52,18 @@ func SharedPatch(current map[string]any, want map[string]string) map[string]any 
 	return patch
 }
 
+// expectedShared returns the values that [SharedPatch] records. In the node's file, they tell the launcher's module pgha_reload whether
+// both that file and the config key have received a change.
+func (c Config) expectedShared() map[string]any {
+	values := map[string]any{}
+	for name, value := range c.Postgres {
+		if IsShared(name) {
+			values[name] = value
+		}
+	}
+	return values
+}
+
 // PatchedDynamic returns a copy of config, the config key's value, with DynamicPatch applied.
 func PatchedDynamic(config map[string]any, c Config) map[string]any {
 	out := deepCopy(config)

@@ -46,6 +46,7 @@ pgha:
   options: "^(use_pg_rewind|use_slots|remove_data_directory_on_rewind_failure|pg_ctl_timeout|pgha_strict)$"
   parameters: "(?i)^(autovacuum|jit|shared_buffers|(autovacuum|bgwriter|checkpoint|enable|geqo|max|min|tcp|track|vacuum|wal)_\\w+|log_(duration|disconnections|temp_files|min_duration_\\w+|autovacuum_min_duration)|\\w+_(concurrency|cost|limit|mem|size|statistics_target|timeout))$"
   servers: {}
+  shared: {}
   values: "^[\\w. +-]*$"
 
 watchdog:
