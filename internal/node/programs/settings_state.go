@@ -17,6 +17,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/neterr"
 	"pgha/internal/base/pgsession"
 	"pgha/internal/model/clocks"
 	"pgha/internal/node"
@@ -77,7 +78,7 @@ func (m *Manager) readCatalog(ctx context.Context, s *api.SettingsState, cfg pat
 	}
 	c, err := pgx.ConnectConfig(ctx, pgsession.RevealTimeouts(login))
 	if err != nil {
-		return fmt.Errorf("connect to PostgreSQL: %w", err)
+		return neterr.Describe("PostgreSQL", err)
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 	// On a unix socket, only reset_val shows the TCP settings. That of event_triggers comes from this session's login.

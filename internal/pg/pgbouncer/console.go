@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"pgha/internal/base/neterr"
 )
 
 const drainPollInterval = 20 * time.Millisecond
@@ -80,7 +82,7 @@ func (c Console) query(ctx context.Context, commands ...string) ([]map[string]st
 	cfg.TLSConfig, cfg.Fallbacks, cfg.RuntimeParams = nil, nil, map[string]string{}
 	conn, err := pgconn.ConnectConfig(ctx, cfg)
 	if err != nil {
-		return nil, fmt.Errorf("connect to PgBouncer: %w", err)
+		return nil, neterr.Describe("PgBouncer", err)
 	}
 	return c.runAndRelease(ctx, conn, commands)
 }
