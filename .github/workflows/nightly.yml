@@ -35,6 +35,8 @@ jobs:
           - demo test SYSTEM=bookworm
           - demo test SYSTEM=trixie
           - demo test SYSTEM=testing
+          - bench SYSTEM=trixie RUNS=3 ROWS=switchover,power-off,quiet,path,rates SYSTEMS=pgha,tuned
+          - soak ROUNDS=1 SEEDS=3 SCHEDULES=500000
           - race
           - newest
           - fuzz

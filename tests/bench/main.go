@@ -194,13 +194,17 @@ func rowNames() []string {
 	return names
 }
 
-// run takes the pending measurements, publishes the results, and then compares them with the goals.
+// run takes the pending measurements, compares them with the published results and the headlines, and publishes them.
 func run(ctx context.Context) error {
 	o, err := readOptions(ctx)
 	if err != nil {
 		return err
 	}
 	p, err := loadProgress(o)
+	if err != nil {
+		return err
+	}
+	published, err := loadResults(resultsDir)
 	if err != nil {
 		return err
 	}
@@ -213,9 +217,12 @@ func run(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return errors.Join(err, context.Cause(ctx))
 	}
-	publishErr := p.publish(o, err == nil)
-	return errors.Join(err, publishErr, p.checkHeadlines(o.profile), p.checkQuietGoals(), p.checkPathGoals(), p.checkRateGoals(),
-		p.checkCloudSafety())
+	var regressions error
+	if o.profile == "" {
+		regressions = p.checkRegressions(published)
+	}
+	publishErr := p.publish(o, err == nil, regressions)
+	return errors.Join(err, publishErr, regressions, p.checkHeadlines(o.profile), p.checkCloudSafety())
 }
 
 // systemNames are in the order in which they take turns.

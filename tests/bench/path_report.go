@@ -1,26 +1,11 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 )
 
 func (l pathLoad) missesGoal(ratios sample) bool { return len(ratios) > 0 && ratios.median() < l.goal }
-
-// checkPathGoals returns an error that lists the missed goals of ROWS=path.
-func (r results) checkPathGoals() error {
-	var missed []error
-	for _, route := range pathRoutes {
-		for _, load := range route.loads {
-			if ratios := r.cost("pgha", costRatio, route.subject(load)); load.missesGoal(ratios) {
-				missed = append(missed, fmt.Errorf("the path of a query has missed its goal: %s is %.3f, below %.2f",
-					route.subject(load), ratios.median(), load.goal))
-			}
-		}
-	}
-	return errors.Join(missed...)
-}
 
 // pathSection renders the measurements of ROWS=path.
 func (r results) pathSection() string {

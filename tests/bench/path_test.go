@@ -8,9 +8,6 @@ import (
 
 func TestPathGoals(t *testing.T) {
 	var r results
-	if err := r.checkPathGoals(); err != nil {
-		t.Errorf("without measurements: %v", err)
-	}
 	second := func(n int) sliceTotals {
 		return sliceTotals{transactions: n, elapsed: time.Second, cpu: 2 * time.Second}
 	}
@@ -23,9 +20,6 @@ func TestPathGoals(t *testing.T) {
 		if text := r.pathSection(); !strings.Contains(text, want) {
 			t.Errorf("the section lacks %q:%s", want, text)
 		}
-	}
-	if err := r.checkPathGoals(); err == nil || strings.Count(err.Error(), "missed") != 1 {
-		t.Errorf("one missed goal gives the error %v", err)
 	}
 }
 

@@ -68,13 +68,15 @@ func (p *progress) addCosts(costs []Cost) error {
 }
 
 // publish prints the results and writes them if there are enough runs. If done, it deletes the progress.
-func (p *progress) publish(o options, done bool) error {
+func (p *progress) publish(o options, done bool, regressions error) error {
 	fmt.Println(p.render())
 	switch {
 	case o.runs < minRuns && !p.hasOnlyLargeRows():
 		logf("nothing is written for fewer than %d runs", minRuns)
 	case o.profile != "" && len(p.Runs)+len(p.Costs)+len(p.ScaleRuns)+len(p.ClientRuns) > 0: // only a Stress records its profile
 		logf("nothing is written with PROFILE: the page's rows say which profile they are of")
+	case regressions != nil: // it would become the reference of the next run
+		logf("nothing is written after a regression: to accept it, delete the row's lines in %s and measure again", resultsDir)
 	default:
 		if err := p.write(); err != nil {
 			return err

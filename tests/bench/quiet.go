@@ -24,7 +24,7 @@ const (
 	costHostCPU = "host_cpu_percent"
 	// quietWindow covers the work that pgha does once a minute. The longest period of the packages is 10 s.
 	quietWindow, stockQuietWindow = time.Minute, 20 * time.Second
-	// pooledSystem is this build with the pooler, and baselineSystem the release that the goal refers to.
+	// pooledSystem is this build with the pooler, and baselineSystem an earlier release.
 	pooledSystem, baselineSystem    = "pooled", "baseline"
 	baselineCommit, baselineVersion = "d7175009", "v0.4.0-2069-gd7175009"
 )
@@ -51,7 +51,7 @@ func (p *progress) pendingQuietTasks(o options) []task {
 	}}}
 }
 
-// measureQuiet measures the three clusters that the goals compare in the same windows. The packages then replace two of
+// measureQuiet measures the three clusters of pgha in the same windows. The packages then replace two of
 // them, so that each cluster has two neighbours.
 func (h *harness) measureQuiet(ctx context.Context, o options) ([]Cost, error) {
 	root, err := os.Getwd()

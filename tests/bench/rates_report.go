@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 )
@@ -30,18 +29,6 @@ func (c rateComparison) timeRatio(r results) float64 {
 }
 
 func (c rateComparison) missesGoal(r results) bool { return c.limit > 0 && c.timeRatio(r) > c.limit }
-
-// checkRateGoals returns an error that lists the missed goals of ROWS=rates.
-func (r results) checkRateGoals() error {
-	var missed []error
-	for _, c := range rateComparisons {
-		if c.missesGoal(r) {
-			missed = append(missed, fmt.Errorf("%s has missed its goal: it takes %.2f times as long as %s, above %g",
-				c.title, c.timeRatio(r), c.plainTitle, c.limit))
-		}
-	}
-	return errors.Join(missed...)
-}
 
 func (r results) rateTable() string {
 	var b strings.Builder

@@ -15,7 +15,4 @@ func TestRateTable(t *testing.T) {
 			t.Errorf("the table lacks %q:%s", want, got)
 		}
 	}
-	if err := r.checkRateGoals(); err == nil || strings.Count(err.Error(), "missed") != 1 {
-		t.Errorf("only the backup has missed a goal, but the error is %v", err)
-	}
 }

@@ -270,7 +270,7 @@ func TestProgressAndPublish(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.publish(o, true); err != nil {
+	if err := p.publish(o, true, nil); err != nil {
 		t.Fatal(err)
 	}
 	r, err := loadResults(resultsDir)

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+)
+
+// A ratio has regressed if it exceeds the published one by these factors. Single runs differ from their median by about a tenth in
+// throughput and CPU time, and by up to a fifth in duration.
+const steadyTolerance, durationTolerance = 1.2, 1.4
+
+// costFactor is pgha's time or CPU time ÷ its reference's, so less is better.
+type costFactor struct{ value, tolerance float64 }
+
+// costFactors returns the measured ratios by their titles. Unlike times and rates, they can be compared between machines.
+func (r results) costFactors() map[string]costFactor {
+	all := map[string]costFactor{}
+	add := func(title string, value, tolerance float64) {
+		if value > 0 && !math.IsInf(value, 1) { // otherwise one side was not measured
+			all[title] = costFactor{value, tolerance}
+		}
+	}
+	for _, route := range pathRoutes {
+		for _, load := range route.loads {
+			subject := route.subject(load)
+			add("time of a query, "+subject, 1/r.cost("pgha", costRatio, subject).median(), steadyTolerance)
+		}
+	}
+	for _, g := range quietGoals {
+		add("idle CPU, "+g.title, g.ratio(r), steadyTolerance)
+	}
+	for _, c := range rateComparisons {
+		add(c.title+" ÷ "+c.plainTitle, c.timeRatio(r), durationTolerance)
+	}
+	for _, row := range []string{busySwitchover, cloudSwitchover, cloudPowerOff} {
+		own, tuned := r.cost("pgha", figureDowntime, row), r.cost(tunedSystem, figureDowntime, row)
+		add("downtime of "+row+", pgha ÷ tuned packages", own.median()/tuned.median(), durationTolerance)
+	}
+	return all
+}
+
+// checkRegressions returns an error that lists the ratios which are clearly worse than the published ones.
+func (r results) checkRegressions(published results) error {
+	var worse []error
+	before, now := published.costFactors(), r.costFactors()
+	for _, title := range slices.Sorted(maps.Keys(now)) {
+		if old, isPublished := before[title]; isPublished && now[title].value > old.value*old.tolerance {
+			worse = append(worse, fmt.Errorf("regression: %s is %.2f, and was %.2f", title, now[title].value, old.value))
+		}
+	}
+	return errors.Join(worse...)
+}
