@@ -69,6 +69,7 @@ func (s scene) databaseRuns() []dryRun {
 		planned(api.OpExtensionAdd, api.ExtensionRequest{Database: s.database, Name: "pg_stat_statements"}),
 		planned(api.OpExtensionDrop, api.ExtensionRequest{Database: s.database, Name: "pg_cron"}),
 		planned(api.OpExtensionList, api.ExtensionRequest{}),
+		planned(api.OpExtensionUpdate, api.ExtensionRequest{Database: s.database, Name: "pg_cron"}),
 		planned(api.OpImport, source),
 		planned(api.OpImportCheck, source),
 		refused(api.OpImportAbort, api.ImportEndRequest{}, "no such unfinished import"),
