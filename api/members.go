@@ -99,7 +99,7 @@ func (m *Members) Get(ctx context.Context, name, path string) (io.ReadCloser, er
 		if u := (*url.Error)(nil); errors.As(err, &u) {
 			err = u.Err // omit the URL, which does not help the operator
 		}
-		return nil, fmt.Errorf("the node's daemon does not answer: %w", neterr.Describe(name, err))
+		return nil, neterr.Describe("pgha on "+name, err)
 	}
 	if resp.StatusCode < 300 {
 		return resp.Body, nil

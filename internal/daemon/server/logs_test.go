@@ -77,4 +77,8 @@ func TestStreamMemberLogs(t *testing.T) {
 	if err := m.Logs("n9")(t.Context(), logs.Query{}, ignore); err == nil || !strings.Contains(err.Error(), `no node "n9"`) {
 		t.Errorf("a log of nobody: %v", err)
 	}
+	srv.Close()
+	if _, err := m.Get(t.Context(), "n2", api.PathLogs); err == nil || !strings.Contains(err.Error(), "pgha on n2") {
+		t.Errorf("a stopped daemon: %v", err)
+	}
 }
