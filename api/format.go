@@ -81,9 +81,14 @@ func (m MemberStatus) Unfit(subject string) string {
 	return ""
 }
 
+// IsVoterDown reports whether the member is a voter that does not answer, with no sign that its etcd still runs.
+func (m MemberStatus) IsVoterDown() bool {
+	return !m.Reachable && m.PathFault == "" && m.Waiting == "" && m.Voter()
+}
+
 // EtcdText returns the member's role in etcd.
 func (m MemberStatus) EtcdText() string {
-	if !m.Reachable && m.PathFault == "" && m.Waiting == "" && m.Voter() {
+	if m.IsVoterDown() {
 		return m.Etcd + " (down)"
 	}
 	if m.EtcdLeader {

@@ -175,7 +175,7 @@ func buildCard(s api.Status, m api.MemberStatus, bounds box) card {
 
 func voteText(m api.MemberStatus) string {
 	switch {
-	case !m.Reachable && m.PathFault == "" && m.Etcd == "voter":
+	case m.IsVoterDown():
 		return "voter (down)"
 	case m.EtcdLeader:
 		return "etcd leader"
