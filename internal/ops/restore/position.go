@@ -57,6 +57,14 @@ func segmentOf(timeline uint32, number, size uint64) pgbackrest.Segment {
 	return pgbackrest.Segment{Timeline: timeline, Log: uint32(number * size >> 32), File: uint32(number * size % (1 << 32) / size)}
 }
 
+// unarchivedError is the refusal of a position whose WAL file is not in the repository.
+type unarchivedError struct {
+	error
+	file pgbackrest.Segment
+}
+
+func (u unarchivedError) Unwrap() error { return u.error }
+
 // backupsFor returns the backups that reach a position, newest first.
 func (a *archive) backupsFor(p Position, size uint64) ([]pgbackrest.Backup, error) {
 	_, known := a.Forks[p.Timeline]
@@ -64,7 +72,8 @@ func (a *archive) backupsFor(p Position, size uint64) ([]pgbackrest.Backup, erro
 		_, known = a.filesOn(p.Timeline, size)[p.LSN/size]
 	}
 	if !known {
-		return nil, cluster.Errorf(cluster.CodeBadRequest, "the repository has no WAL at %s: check the LSN and the timeline", p)
+		refusal := cluster.Errorf(cluster.CodeBadRequest, "the repository has no WAL at %s: check the LSN and the timeline", p)
+		return nil, unarchivedError{refusal, segmentOf(p.Timeline, p.LSN/size, size)}
 	}
 	open := *a
 	open.closed = false // the position is not beyond the end

@@ -40,7 +40,7 @@ func (m *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan
 	e, engineErr := m.engine()
 	if engineErr == nil {
 		plan, err = m.planWithPendingWAL(ctx, s, e, t)
-		if err != nil && t.position.isSet() && archiveWALOn(ctx, m.n, m.n.World().View.Leader) == nil { // it may be in the current file
+		if missing, ok := errors.AsType[unarchivedError](err); ok && m.archiveIfPresent(ctx, missing.file) {
 			plan, err = m.planWithPendingWAL(ctx, s, e, t)
 		}
 		// For a restore point the plan keeps newer backups as a last resort.
@@ -107,6 +107,13 @@ func (m *Manager) planWithPendingWAL(ctx context.Context, s selector, e Engine, 
 		}
 		return plan, err
 	}
+}
+
+// archiveIfPresent archives the primary's current WAL if the primary has the file, and reports whether it did.
+// A dry run needs this too, because it supplies the plan that the operator confirms.
+func (m *Manager) archiveIfPresent(ctx context.Context, file pgbackrest.Segment) bool {
+	present, _ := m.primaryHasWAL(ctx, file)
+	return present && archiveWALOn(ctx, m.n, m.n.World().View.Leader) == nil
 }
 
 // primaryHasWAL reports whether a WAL file is in the primary's pg_wal, and whether it waits for the archiver.

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -74,6 +75,11 @@ func TestSelectionWithWrongClocks(t *testing.T) {
 		if err == nil {
 			engine := listOnlyEngine{backups: s.backups, archives: map[string]pgbackrest.Archive{"15-1": s.Archive}}
 			plan, err = s.plan(t.Context(), engine, to)
+		}
+		missing, isUnarchived := errors.AsType[unarchivedError](err)
+		if isUnarchived != strings.Contains(tc.want, "has no WAL at") ||
+			tc.to == "lsn:1/0@1" && missing.file.String() != "000000010000000100000000" {
+			t.Errorf("%s: asks the primary to archive: %t, the file %s", tc.name, isUnarchived, missing.file)
 		}
 		got := strings.TrimSpace(listCandidates(plan.candidates) + "| " + listCandidates(plan.rivals))
 		if got != tc.want && (err == nil || !strings.Contains(err.Error(), tc.want)) {
