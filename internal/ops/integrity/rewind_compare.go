@@ -1,6 +1,7 @@
 package integrity
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -126,7 +127,11 @@ func (c *forkComparison) findLosses(ctx context.Context, n *node.Node) error {
 	if _, err := os.Lstat(filepath.Join(d.DataDir, "backup_label")); err == nil { // the files belong to no single WAL position
 		return nil
 	}
-	_, c.silence = d.Primary.Probe(ctx, datacheck.ProbeRequest{})
+	probe := func(ctx context.Context) error {
+		_, err := d.Primary.Probe(ctx, datacheck.ProbeRequest{})
+		return err
+	}
+	c.silence = probe(ctx)
 	if isOlderVersion(c.silence) {
 		c.silence = nil
 		return nil
@@ -146,10 +151,14 @@ func (c *forkComparison) findLosses(ctx context.Context, n *node.Node) error {
 	}
 	c.isUnexplained = err != nil && len(shorter) > 0
 	// Without a sign of damage, a primary that refuses sessions must not delay the rejoin.
-	if err := c.compareCopiedFiles(ctx, d); err != nil && !isOlderVersion(err) {
-		n.Log.Warn("cannot compare pg_xact and pg_filenode.map with those of the primary", "err", err)
+	copiedErr := c.compareCopiedFiles(ctx, d)
+	if copiedErr != nil && !isOlderVersion(copiedErr) {
+		n.Log.Warn("cannot compare pg_xact and pg_filenode.map with those of the primary", "err", copiedErr)
 	}
-	return err
+	if err != nil || copiedErr != nil { // the primary may have fallen silent meanwhile, and the stall may have ended ctx
+		c.silence = stall.Run(context.WithoutCancel(ctx), forkStallLimit, probe)
+	}
+	return cmp.Or(c.silence, err)
 }
 
 // compareCopiedFiles adds the damage in the files that a rewind copies whole.

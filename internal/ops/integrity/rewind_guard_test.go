@@ -1,9 +1,12 @@
 package integrity
 
 import (
+	"context"
+	"errors"
 	"log/slog"
 	"net/url"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -56,4 +59,26 @@ func TestRewindGuardKeepsDoubtfulData(t *testing.T) {
 	must.Succeed(t, os.WriteFile(heldFile(n), []byte(`{"timeline":7}`), 0o600))
 	expect("with the record of an earlier copy", forkComparison{}, keep.Rewind)
 	expect("with unexplained shorter files", forkComparison{isUnexplained: true}, keep.MoveAside)
+}
+
+func TestPrimaryFallsSilentDuringComparison(t *testing.T) {
+	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	n.Config.Postgres.DataDir = t.TempDir()
+	global := filepath.Join(n.Config.Postgres.DataDir, "global")
+	must.Succeed(t, os.Mkdir(global, 0o700))
+	must.Succeed(t, os.WriteFile(filepath.Join(global, "1262"), nil, 0o600))
+	for _, silence := range []error{nil, node.ErrUnresponsive} {
+		var answer error
+		probeTask.Register(n, func(_ context.Context, req datacheck.ProbeRequest) ([]datacheck.Contents, error) {
+			if len(req.Ranges) == 0 {
+				return nil, answer
+			}
+			answer = silence
+			return nil, errors.New("the request has failed")
+		})
+		c := forkComparison{primary: cluster.Member{Name: "n1"}}
+		if err := c.findLosses(t.Context(), n); err == nil || !errors.Is(c.silence, silence) {
+			t.Errorf("got %v with the silence %v, want the silence %v", err, c.silence, silence)
+		}
+	}
 }
