@@ -20,7 +20,7 @@ func (m *Manager) connect(ctx context.Context, database string) (*pgx.Conn, erro
 	}
 	cfg.Database = database
 	cfg.RuntimeParams["synchronous_commit"] = "local"
-	return pgx.ConnectConfig(ctx, cfg)
+	return pgsession.Connect(ctx, "PostgreSQL", cfg)
 }
 
 // execAll runs statements in one transaction that does not wait for a standby.

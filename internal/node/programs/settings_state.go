@@ -17,7 +17,6 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/neterr"
 	"pgha/internal/base/pgsession"
 	"pgha/internal/model/clocks"
 	"pgha/internal/node"
@@ -76,9 +75,9 @@ func (m *Manager) readCatalog(ctx context.Context, s *api.SettingsState, cfg pat
 	if err != nil {
 		return err
 	}
-	c, err := pgx.ConnectConfig(ctx, pgsession.RevealTimeouts(login))
+	c, err := pgsession.Connect(ctx, "PostgreSQL", pgsession.RevealTimeouts(login))
 	if err != nil {
-		return neterr.Describe("PostgreSQL", err)
+		return err
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 	// On a unix socket, only reset_val shows the TCP settings. That of event_triggers comes from this session's login.

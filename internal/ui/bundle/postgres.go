@@ -114,5 +114,5 @@ func connect(ctx context.Context, p config.Paths) (*pgx.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return pgx.ConnectConfig(ctx, pgsession.RevealTimeouts(c))
+	return pgsession.Connect(ctx, "PostgreSQL", pgsession.RevealTimeouts(c))
 }

@@ -22,7 +22,7 @@ func readPostgres(ctx context.Context, s *localNode) (applyFunc, error) {
 	c.User, c.Password, c.Database = patroni.Superuser, "", "postgres"
 	c.TLSConfig, c.Fallbacks = nil, nil
 	c.RuntimeParams = map[string]string{"application_name": "pgha doctor", "statement_timeout": "3000"}
-	conn, err := pgx.ConnectConfig(ctx, pgsession.Apply(c))
+	conn, err := pgsession.Connect(ctx, "PostgreSQL", pgsession.Apply(c))
 	if err != nil {
 		return nil, fmt.Errorf("connect: %w", err)
 	}
