@@ -197,3 +197,18 @@ func TestBackupPlan(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestCanceledBackupStartsNoOther(t *testing.T) {
+	n, b := newNode(t, cluster.RoleData, &fakeEngine{backupErr: context.Canceled}, -1)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	started := 0
+	r := ops.NewRun("backup-now", "root@n1", n.Log, func(l api.OperationLine) {
+		started += strings.Count(l.Step, "making the backup")
+		cancel()
+	})
+	v := storedSettings{Disks: [localRepoCount]string{"n1", "n1"}} // this node stands in for its peer
+	if _, err := b.backUpToLocalRepos(ctx, n, r, v, api.BackupRequest{}); err == nil || started != 1 {
+		t.Errorf("%d backups have started: %v", started, err)
+	}
+}

@@ -600,6 +600,9 @@ func (m *Manager) backUpToLocalRepos(
 		backup, err := backUpOnNode(ctx, n, r, member, kind)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", name, err))
+			if ctx.Err() != nil { // the next node's backup would replace the message about this one
+				break
+			}
 			continue
 		}
 		out = backup
