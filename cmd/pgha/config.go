@@ -191,7 +191,7 @@ func confirmAndChangeConfig(c *cli.Context, req api.SettingsRequest) error {
 		return changeConfig(c, req)
 	}
 	printPlanWithImpact(os.Stderr, p, c.Bool("restart"))
-	if err := confirm(false, "Make these changes?"); err != nil {
+	if err := confirm(c.Context, false, "Make these changes?"); err != nil {
 		return err
 	}
 	req.Rev = p.Rev
@@ -356,7 +356,7 @@ func rollbackConfig(c *cli.Context) error {
 	if len(p.Diff) == 0 {
 		return outputResult(c, p, "") // --json always prints a document
 	}
-	if err := confirm(c.Bool("yes"), fmt.Sprintf("Roll back to the settings before change %d?", id)); err != nil {
+	if err := confirm(c.Context, c.Bool("yes"), fmt.Sprintf("Roll back to the settings before change %d?", id)); err != nil {
 		return err
 	}
 	req.Rev = p.Rev

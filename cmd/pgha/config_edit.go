@@ -51,7 +51,7 @@ func editAndApply(c *cli.Context, local *api.Local, path, text string, req *api.
 		return outputResult(c, p, "") // --json always prints a document
 	}
 	printPlanWithImpact(os.Stderr, p, c.Bool("restart"))
-	if err := confirm(canSkipPrompt(c), "Make these changes?"); err != nil {
+	if err := confirm(c.Context, canSkipPrompt(c), "Make these changes?"); err != nil {
 		return err
 	}
 	return changeConfig(c, *req)

@@ -42,7 +42,7 @@ func runDemo(c *cli.Context) (err error) {
 		plan.Packages = append(plan.Packages, apt.Package{Name: "pgbackrest", Purpose: "creates backups"})
 	}
 	if len(plan.Packages) > 0 {
-		if err := confirm(c.Bool("yes"), fmt.Sprintf("The demo installs %s with the distribution's package manager. Continue?",
+		if err := confirm(c.Context, c.Bool("yes"), fmt.Sprintf("The demo installs %s with the distribution's package manager. Continue?",
 			setup.PackageNames(plan.Packages))); err != nil {
 			return err
 		}

@@ -84,7 +84,7 @@ func fixAccess(c *cli.Context) (fixed bool, err error) {
 	}
 	return install.FixAccess(config.DefaultPaths(), func(found []string) error {
 		fmt.Fprintf(os.Stderr, "these modes and owners would be corrected:\n  %s\n", strings.Join(found, "\n  "))
-		return confirm(c.Bool("yes"), "Do you trust the contents of these files?")
+		return confirm(c.Context, c.Bool("yes"), "Do you trust the contents of these files?")
 	})
 }
 
@@ -99,7 +99,7 @@ func applyRepairs(c *cli.Context, r doctor.Report) (bool, error) {
 	for _, m := range repairs {
 		fmt.Fprintf(os.Stderr, "  %s   [%s]\n", strings.Join(m.Command, " "), m.ID)
 	}
-	if err := confirm(c.Bool("yes"), "Run them?"); err != nil {
+	if err := confirm(c.Context, c.Bool("yes"), "Run them?"); err != nil {
 		return false, err
 	}
 	for _, m := range repairs {

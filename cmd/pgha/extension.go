@@ -41,7 +41,7 @@ func changeExtension(op api.Op[api.ExtensionRequest, api.ExtensionRequest]) cli.
 		if !canSkipPrompt(c) {
 			p, err := fetchPlan(c.Context, op, req)
 			if err == nil && (op != api.OpExtensionAdd || p.Clients != "") {
-				err = confirm(false, p.String()+"Continue?")
+				err = confirm(c.Context, false, p.String()+"Continue?")
 			}
 			if err != nil {
 				return err

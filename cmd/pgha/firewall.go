@@ -189,7 +189,7 @@ func changeFirewall(c *cli.Context, req api.FirewallRequest) error {
 	}
 	if len(p.Diff) > 0 && !canSkipPrompt(c) && isTerminal(os.Stdin) {
 		printFirewallPlan(os.Stderr, p, req.Within)
-		if err := confirm(false, "Make this change?"); err != nil {
+		if err := confirm(c.Context, false, "Make this change?"); err != nil {
 			return err
 		}
 	}

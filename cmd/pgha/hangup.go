@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/signal"
 	"syscall"
@@ -25,20 +24,9 @@ func outliveTerminal() {
 	program.DetachChildren()
 }
 
-// confirmAndOutlive calls confirm and then outliveTerminal. A signal declines: the command may hold a lock, and behind sudo's own
-// terminal a hangup need not end the read.
-func confirmAndOutlive(ctx context.Context, yes bool, question string) (err error) {
-	if !yes {
-		answer := make(chan error, 1)
-		go func() { answer <- confirm(false, question) }()
-		select {
-		case err = <-answer:
-		case <-hangups:
-			err = fmt.Errorf("the terminal was lost before the confirmation (%w)", errDeclined)
-		case <-ctx.Done():
-			err = errDeclined
-		}
-	}
+// confirmAndOutlive calls confirm and then outliveTerminal.
+func confirmAndOutlive(ctx context.Context, yes bool, question string) error {
+	err := confirm(ctx, yes, question)
 	if err == nil {
 		outliveTerminal()
 	}

@@ -245,11 +245,11 @@ func TestExitError(t *testing.T) {
 }
 
 func TestConfirm(t *testing.T) {
-	if err := confirm(true, "?"); err != nil {
+	if err := confirm(t.Context(), true, "?"); err != nil {
 		t.Errorf("--yes: %v", err)
 	}
 	var err error
-	_, stderr := captureOutput(t, "yes\n", func() { err = confirm(false, "Really?") })
+	_, stderr := captureOutput(t, "yes\n", func() { err = confirm(t.Context(), false, "Really?") })
 	if !errors.Is(err, errDeclined) || !strings.Contains(err.Error(), "--yes") {
 		t.Errorf("without a terminal: %v", err)
 	}

@@ -86,12 +86,12 @@ func confirmPlan[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error 
 	}
 	p, err := fetchPlan(c.Context, op, req)
 	if errors.Is(err, errDryRunUnsupported) {
-		return confirm(false, fmt.Sprintf("Run %s?", commandName(c)))
+		return confirm(c.Context, false, fmt.Sprintf("Run %s?", commandName(c)))
 	}
 	if err != nil {
 		return err
 	}
-	return confirm(false, p.String()+"Continue?")
+	return confirm(c.Context, false, p.String()+"Continue?")
 }
 
 // errDryRunUnsupported means that the daemon is too old to return a plan.

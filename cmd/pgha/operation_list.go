@@ -167,7 +167,7 @@ func cancelOperation(c *cli.Context) error {
 	if isDryRun(c) {
 		return printDryRun(c, plan)
 	}
-	if err := confirm(canSkipPrompt(c), plan.String()+"Continue?"); err != nil {
+	if err := confirm(c.Context, canSkipPrompt(c), plan.String()+"Continue?"); err != nil {
 		return err
 	}
 	if err := localClient().CancelOperation(c.Context, o.ID, operatorName()); err != nil {

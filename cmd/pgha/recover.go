@@ -119,7 +119,7 @@ func runRecovery(c *cli.Context, op api.Op[api.RecoverRequest, api.RecoverResult
 	if plan.Refusal != "" {
 		return refusal(plan.Refusal)
 	}
-	if err := confirm(canSkipPrompt(c), plan.Plan().String()+"Continue?"); err != nil {
+	if err := confirm(c.Context, canSkipPrompt(c), plan.Plan().String()+"Continue?"); err != nil {
 		return err
 	}
 	return performAndShowStatus(c, op, req)

@@ -44,7 +44,7 @@ func confirmPrimaryRestart(c *cli.Context, req api.RestartRequest) error {
 		if err != nil || p.Warning == "" {
 			return nil // the restart itself reports any error
 		}
-		if err := confirm(false, p.String()+"Continue?"); err != nil {
+		if err := confirm(c.Context, false, p.String()+"Continue?"); err != nil {
 			return fmt.Errorf("%s: %w", strings.TrimSuffix(p.Warning, "."), err)
 		}
 		return nil

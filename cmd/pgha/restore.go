@@ -119,7 +119,7 @@ func restoreCluster(c *cli.Context, req api.RestoreRequest) error {
 		if err != nil {
 			return err
 		}
-		if err := confirmClusterName(p.String(), s.Cluster); err != nil {
+		if err := confirmClusterName(c.Context, p.String(), s.Cluster); err != nil {
 			return err
 		}
 	}

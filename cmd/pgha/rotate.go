@@ -60,7 +60,7 @@ func rotateCA(c *cli.Context) error {
 		return errors.New("--former-destroyed requires --finish or --back, which drop a CA")
 	}
 	if question != "" {
-		if err := confirm(canSkipPrompt(c), question); err != nil {
+		if err := confirm(c.Context, canSkipPrompt(c), question); err != nil {
 			return err
 		}
 	}

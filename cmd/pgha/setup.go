@@ -64,7 +64,7 @@ func (p prompter) Confirm(question string) error {
 }
 
 func (p prompter) CheckConfirm() error {
-	return confirm(canSkipPrompt(p.c) || isTerminal(os.Stdin), "")
+	return confirm(p.c.Context, canSkipPrompt(p.c) || isTerminal(os.Stdin), "")
 }
 
 func (p prompter) Ready(r setup.Result) error {

@@ -92,7 +92,7 @@ func signalSession(c *cli.Context, pidText string, terminate bool) error {
 	if isDryRun(c) {
 		return printDryRun(c, plan)
 	}
-	if err := confirm(canSkipPrompt(c), fmt.Sprintf("%sLast query: %s\nContinue?", plan, api.Printable(s.Query))); err != nil {
+	if err := confirm(c.Context, canSkipPrompt(c), fmt.Sprintf("%sLast query: %s\nContinue?", plan, api.Printable(s.Query))); err != nil {
 		return err
 	}
 	return performAndPrint(c, api.OpSignalSession, req, nil)

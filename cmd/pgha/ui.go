@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -30,11 +31,11 @@ func printJSON(w io.Writer, v any) error {
 var errDeclined = errors.New("nothing was changed")
 
 // confirm prompts before an action that is irreversible or changes the host, unless yes is set. Without a terminal, the prompt fails.
-func confirm(yes bool, question string) error {
+func confirm(ctx context.Context, yes bool, question string) error {
 	if yes {
 		return nil
 	}
-	answer, err := ask(question + " [y/N] ")
+	answer, err := ask(ctx, question+" [y/N] ")
 	if answer = strings.ToLower(answer); err == nil && answer != "y" && answer != "yes" {
 		return errDeclined
 	}
@@ -42,21 +43,35 @@ func confirm(yes bool, question string) error {
 }
 
 // confirmClusterName is like confirm for cluster-wide actions: the operator must type the cluster's name.
-func confirmClusterName(plan, cluster string) error {
-	answer, err := ask(fmt.Sprintf("%sTo continue, type the cluster's name (%s): ", plan, cluster))
+func confirmClusterName(ctx context.Context, plan, cluster string) error {
+	answer, err := ask(ctx, fmt.Sprintf("%sTo continue, type the cluster's name (%s): ", plan, cluster))
 	if err == nil && answer != cluster {
 		return errDeclined
 	}
 	return err
 }
 
-// ask prints prompt and returns the operator's answer without surrounding space.
-func ask(prompt string) (string, error) {
+// ask prints prompt and returns the operator's answer without surrounding space. A signal declines: Ctrl-C does not end the read,
+// and behind sudo's own terminal a hangup need not end it either.
+func ask(ctx context.Context, prompt string) (string, error) {
 	if !isTerminal(os.Stdin) {
 		return "", fmt.Errorf("there is no terminal to ask on: run it with --yes (%w)", errDeclined)
 	}
 	fmt.Fprint(os.Stderr, prompt)
-	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
+	var line string
+	var err error
+	input, answered := bufio.NewReader(os.Stdin), make(chan struct{})
+	go func() {
+		defer close(answered)
+		line, err = input.ReadString('\n')
+	}()
+	select {
+	case <-answered:
+	case <-hangups:
+		return "", fmt.Errorf("the terminal was lost before the confirmation (%w)", errDeclined)
+	case <-ctx.Done():
+		return "", errDeclined
+	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		return "", fmt.Errorf("read answer: %w", err)
 	}

@@ -101,7 +101,7 @@ func confirmUpgrade(c *cli.Context, version string) ([]string, error) {
 	if len(toUpgrade) == 0 {
 		return toUpgrade, nil
 	}
-	return toUpgrade, confirm(canSkipPrompt(c),
+	return toUpgrade, confirm(c.Context, canSkipPrompt(c),
 		fmt.Sprintf("%s\nThis installs pgha %s on %s. PostgreSQL, Patroni and HAProxy keep running; clients are not affected. Continue?",
 			api.VersionsText(s.Members), version, cmp.Or(onlyNode, "every node, one after the other")))
 }

@@ -72,7 +72,7 @@ func addLDAPUser(c *cli.Context, name string) error {
 	req := api.UserRequest{Name: name, Database: c.String("db"), ReadOnly: c.Bool("read-only")}
 	p, err := fetchPlan(c.Context, api.OpLDAPAdd, req)
 	if err == nil && p.Warning != "" {
-		err = confirm(canSkipPrompt(c), p.String()+"Continue?")
+		err = confirm(c.Context, canSkipPrompt(c), p.String()+"Continue?")
 	}
 	if err != nil {
 		return err

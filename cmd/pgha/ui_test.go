@@ -1,0 +1,32 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"os"
+	"testing"
+
+	"github.com/creack/pty"
+
+	"pgha/tests/must"
+)
+
+func TestInterruptEndsPrompt(t *testing.T) {
+	keyboard, tty, err := pty.Open()
+	must.Succeed(t, err)
+	defer tty.Close()
+	defer keyboard.Close()
+	_, err = keyboard.WriteString("y\n")
+	must.Succeed(t, err)
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	captureOutput(t, "", func() {
+		os.Stdin = tty
+		must.Succeed(t, confirm(ctx, false, "Continue?"))
+		interrupt()
+		err = confirmClusterName(ctx, "", "shop")
+	})
+	if !errors.Is(err, errDeclined) {
+		t.Errorf("got %v", err)
+	}
+}
