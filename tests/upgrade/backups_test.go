@@ -15,10 +15,7 @@ import (
 func (u *upgradeSuite) addBackups(t *testing.T) feature {
 	t.Helper()
 	u.EnableBackups(t)
-	sales := u.LoadSales(t)
-	target := u.RestoreTarget(t, "n1")
-	u.Query(t, "n1", "DELETE FROM sales")
-	u.MustRun(t, "n1", "backup", "point", "deleted") // returns when the WAL is archived
+	sales, target := u.loseSales(t)
 
 	// Before the upgrade, only the released version has written to the repository.
 	t.Run("restore on a new host", func(t *testing.T) {
@@ -30,12 +27,25 @@ func (u *upgradeSuite) addBackups(t *testing.T) feature {
 		clustertest.Must(t, u.PowerOff("copy"))
 	})
 	return feature{
-		commands: []string{"backup list"},
-		afterUpgrade: func(t *testing.T) {
-			var sideInstance api.Beside
-			clustertest.Decode(t, u.MustRun(t, "n1", "restore", "--to", target, "--beside", "--json"), &sideInstance)
-			u.CheckSales(t, safety.WrongRestoredData, sideInstance.Node, sales, "--beside")
-			u.MustRun(t, "n1", "restore", "drop")
-		},
+		commands:     []string{"backup list"},
+		afterUpgrade: func(t *testing.T) { u.checkSalesBeside(t, sales, target) },
 	}
+}
+
+// loseSales loads rows and deletes them. It returns their checksum, and a time at which they existed.
+func (u *upgradeSuite) loseSales(t *testing.T) (sales, target string) {
+	t.Helper()
+	sales = u.LoadSales(t)
+	target = u.RestoreTarget(t, "n1")
+	u.Query(t, "n1", "DELETE FROM sales")
+	u.MustRun(t, "n1", "backup", "point", "deleted") // returns when the WAL is archived
+	return sales, target
+}
+
+func (u *upgradeSuite) checkSalesBeside(t *testing.T, sales, target string) {
+	t.Helper()
+	var sideInstance api.Beside
+	clustertest.Decode(t, u.MustRun(t, "n1", "restore", "--to", target, "--beside", "--json"), &sideInstance)
+	u.CheckSales(t, safety.WrongRestoredData, sideInstance.Node, sales, "--beside")
+	u.MustRun(t, "n1", "restore", "drop")
 }
