@@ -211,7 +211,7 @@ PROBES ?= 3
 
 lifetime: deps build ## check random sequences of failures, backups and restores against a model (SEED, SEEDS, STEPS)
 	PGHA_SEED=$(SEED) PGHA_SEEDS=$(SEEDS) PGHA_STEPS=$(STEPS) PGHA_PROBES=$(PROBES) \
-		$(GO_TEST) -tags full -timeout 48h -v -run TestLifetime ./tests/lifetime
+		$(GO_TEST) -tags $(ALL_TAGS) -timeout 48h -v -run TestLifetime ./tests/lifetime
 	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestNotifyTargetsAfterRecovery ./tests/notify
 
 recovery: deps build ## break clusters, and recover them only as pgha status advises (STATES: seeds or names)

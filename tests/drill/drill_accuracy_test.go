@@ -16,7 +16,8 @@ import (
 
 // TestDrillAccuracy needs an idle machine.
 func TestDrillAccuracy(t *testing.T) {
-	drillCluster{clustertest.New(t, bin), 300 * time.Millisecond}.runFaults(t)
+	r := drillCluster{clustertest.New(t, bin), 300 * time.Millisecond}
+	r.runFaults(t, api.DrillSwitchover, api.DrillCrash, api.DrillIsolate, api.DrillWatch)
 }
 
 func TestDrillVariants(t *testing.T) {

@@ -31,17 +31,17 @@ type drillCluster struct {
 	tolerance time.Duration
 }
 
-// TestDrill allows for a busy machine, where one login can take seconds. TestDrillAccuracy has the exact comparison.
+// TestDrill allows for a busy machine, where one login can take seconds. TestDrillAccuracy has every fault, and the exact comparison.
 func TestDrill(t *testing.T) {
 	r := drillCluster{clustertest.New(t, bin, "--profile=steady"), 5 * time.Second}
 	r.Scenario(t, "refusals", r.testRefusals)
-	r.runFaults(t)
+	r.runFaults(t, api.DrillCrash)
 	r.Scenario(t, "floating_and_pooler", func(t *testing.T) { r.testFloating(t, api.DrillSwitchover) })
 	r.Scenario(t, "async_lag_fails", r.testAsyncLag)
 }
 
-func (r drillCluster) runFaults(t *testing.T) {
-	for _, fault := range []string{api.DrillSwitchover, api.DrillCrash, api.DrillIsolate, api.DrillWatch} {
+func (r drillCluster) runFaults(t *testing.T, faults ...string) {
+	for _, fault := range faults {
 		r.Scenario(t, fault, func(t *testing.T) { r.testFault(t, fault) })
 	}
 }

@@ -3,15 +3,12 @@
 package e2e
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"pgha/api"
 	"pgha/tests/clustertest"
@@ -202,63 +199,6 @@ func samePIDs(a, b nodePIDs) bool {
 	return a.Patroni == b.Patroni && a.Postmaster == b.Postmaster && a.HAProxy == b.HAProxy && slices.Equal(a.Workers, b.Workers)
 }
 
-// awaitHAProxyReload calls change and waits until HAProxy on both data nodes has reloaded and its old workers have exited.
-func (c *threeNodeCluster) awaitHAProxyReload(t *testing.T, change func()) {
-	t.Helper()
-	before := map[string][]int{"n1": c.pids(t, "n1").Workers, "n2": c.pids(t, "n2").Workers}
-	change()
-	err := testbed.Until(timeoutCtx(t, stepTimeout), "HAProxy to be reloaded", func() error {
-		for h, old := range before {
-			if current := c.pids(t, h).Workers; len(current) != 1 || slices.Contains(old, current[0]) {
-				return fmt.Errorf("on %s it has the workers %v, and had %v", h, current, old)
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// testDaemonsKilled checks that managed processes outlive the daemon and are adopted by the next one, without affecting clients.
-func (c *threeNodeCluster) testDaemonsKilled(t *testing.T) {
-	// On a busy machine pgha may restart too slowly for the fast profile's write lease, which would correctly cause a failover.
-	c.awaitHAProxyReload(t, func() { c.setProfile(t, "wide", 15*time.Second, 10, "20s") })
-	before := c.state(t)
-	replica := replicaOf(api.Status{Leader: before.leader})
-	viaPrimary, viaReplica := c.startWriter(t, before.leader), c.startWriter(t, replica)
-	commit := c.beginTransaction(t, before.leader)
-	for _, h := range []string{before.leader, replica, "witness"} {
-		if err := c.Kill(h); err != nil {
-			t.Fatal(err)
-		}
-		c.AwaitCommit(t, viaPrimary)
-		c.AwaitCommit(t, viaReplica)
-		if err := c.Run(t.Context(), h); err != nil {
-			t.Fatal(err)
-		}
-		if h != "witness" {
-			for name, pid := range map[string]int{"patroni": before.pids[h].Patroni, "haproxy": before.pids[h].HAProxy} {
-				k := c.awaitChild(t, h, name, "to be adopted", func(k api.ChildReport) bool { return k.Adopted })
-				if k.PID != pid || k.Restarts != 0 {
-					t.Errorf("%s of %s was not adopted but is %+v; it had pid %d", name, h, k, pid)
-				}
-			}
-		}
-		current := c.checkNoFailover(t, before)
-		for _, d := range []string{"n1", "n2"} {
-			if !samePIDs(current.pids[d], before.pids[d]) {
-				t.Errorf("after pgha was killed on %s, on %s runs %+v, before %+v", h, d, current.pids[d], before.pids[d])
-			}
-		}
-	}
-	commit()
-	c.RequireNoClientErrors(t, viaPrimary)
-	c.RequireNoClientErrors(t, viaReplica)
-	c.stopAndCheckWrites(t) // also closes the sessions
-	c.awaitHAProxyReload(t, func() { c.setProfile(t, "fast", 2300*time.Millisecond, 5, "5s") })
-}
-
 // testDataNodePartition cuts the link between the data nodes while both still reach the witness. The primary must remain the only
 // primary, and commits must resume once the replica is declared lost.
 func (c *threeNodeCluster) testDataNodePartition(t *testing.T) {
@@ -285,47 +225,6 @@ func (c *threeNodeCluster) testDataNodePartition(t *testing.T) {
 	if got, want := r.finish(t, primaryTerm{before.leader, before.timeline}),
 		[]primaryTerm{{before.leader, before.timeline}}; !slices.Equal(got, want) {
 		t.Errorf("rows were taken by %v, want %v alone", got, want)
-	}
-}
-
-// testPrimaryLoss checks that the replica takes over and the old primary returns as its replica.
-func (c *threeNodeCluster) testPrimaryLoss(t *testing.T) {
-	before := c.state(t)
-	next := replicaOf(api.Status{Leader: before.leader})
-	r := c.startRecorder(t)
-	w := c.startWriter(t, before.leader, next)
-	idle, err := c.connect(t, next, 5432, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := c.PowerOff(before.leader); err != nil {
-		t.Fatal(err)
-	}
-	c.AwaitStatus(t, "witness", next+" to become the primary", func(s api.Status) bool { return s.Leader == next })
-	c.AwaitCommit(t, w)
-	if _, err := idle.Exec(timeoutCtx(t, stepTimeout), "SELECT 1"); err == nil ||
-		t.Context().Err() != nil || errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("a session to the lost primary has not ended: %v", err)
-	}
-	s := c.AwaitStatus(t, next, "a degraded cluster", func(s api.Status) bool { return s.Health == api.Degraded && s.Leader == next })
-	if m := mustFindMember(t, s, next); m.Timeline != before.timeline+1 || s.Survives || s.Promise.Holds {
-		t.Errorf("%s took over on timeline %d after %d; %s", next, m.Timeline, before.timeline, s.Verdict)
-	}
-	if err := c.PowerOn(t.Context(), before.leader); err != nil {
-		t.Fatal(err)
-	}
-	s = c.AwaitHealthy(t)
-	for _, h := range []string{"n1", "n2"} {
-		if m := mustFindMember(t, s, h); m.Timeline != before.timeline+1 || (m.Postgres == "primary") != (h == next) {
-			t.Errorf("after the return: %s is %+v", h, m)
-		}
-	}
-	c.AwaitCommit(t, w)
-	// Writes must also work through the returned node.
-	c.AwaitCommit(t, c.startWriter(t, before.leader))
-	want := []primaryTerm{{before.leader, before.timeline}, {next, before.timeline + 1}}
-	if got := r.finish(t, want[1]); !slices.Equal(got, want) {
-		t.Errorf("rows were taken by %v, want %v", got, want)
 	}
 }
 

@@ -88,7 +88,7 @@ var networkFaults = []fault{
 		},
 	},
 	{
-		name: "link-silent", description: "the primary's packets are dropped in both directions", quick: true,
+		name: "link-silent", description: "the primary's packets are dropped in both directions",
 		expect: expectFailover, minDuration: 15 * time.Second, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			r.must(r.Lab.Isolate(r.primary))

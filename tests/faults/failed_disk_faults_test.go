@@ -18,7 +18,7 @@ var failedDiskFaults = []fault{
 	failedDisk("data-read-only", "the disk of the primary's PostgreSQL turns read-only",
 		expectFailover, postgresVolume, (*lab.Host).MakeDiskReadOnly),
 	failedDisk("replica-data-eio", "the disk of the replica's PostgreSQL returns I/O errors",
-		expectNoFailover, postgresVolume, (*lab.Host).FailDisk).asQuick(),
+		expectNoFailover, postgresVolume, (*lab.Host).FailDisk),
 	failedDisk("replica-data-read-only", "the disk of the replica's PostgreSQL turns read-only",
 		expectNoFailover, postgresVolume, (*lab.Host).MakeDiskReadOnly),
 	failedDisk("host-eio", "all of the primary's /var/lib/pgha, its configuration and its logs return I/O errors",

@@ -26,7 +26,7 @@ var rollbackFaults = []fault{
 	},
 	{
 		name: "replica-disk-rolled-back", description: "all hosts lose power; the replica returns first, with an older snapshot of its data disk",
-		quick: true, expect: expectNoFailover, maxGap: waitTimeout,
+		expect: expectNoFailover, maxGap: waitTimeout,
 		inject: func(r *trial) func() {
 			r.rollBackDisk(r.replica)
 			r.powerOn(r.primary)

@@ -1,4 +1,4 @@
-//go:build full
+//go:build full && extended
 
 package lifetime
 
@@ -16,7 +16,7 @@ import (
 	"pgha/tests/safety"
 )
 
-// The run of make test-full: a restore in place, its undo, and a restore to a point on the abandoned timeline.
+// The run of make test-extended: a restore in place, its undo, and a restore to a point on the abandoned timeline.
 // It also changes a time zone and puts the primary's clock ahead.
 const defaultSeed, defaultSteps = 234, 3
 

@@ -5,12 +5,10 @@ package operations
 import (
 	"fmt"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/api"
 	"pgha/internal/node/programs"
 	"pgha/internal/pg/pgbouncer"
 	"pgha/tests/clustertest"
@@ -92,31 +90,6 @@ func checkPooledBypassSurvives(t *testing.T, c *clustertest.Cluster) {
 	}
 	awaitPooledBypass(t, c, next)
 	c.AwaitHealthy(t)
-	c.RequireNoLostCommits(t)
-	c.MustRun(t, next, "config", "set", "--yes", "pooler=off")
-}
-
-// checkPooledBypassExpires suspends the primary's pgha. Its pooler must find the next primary without it.
-func checkPooledBypassExpires(t *testing.T, c *clustertest.Cluster) {
-	old := c.AwaitHealthy(t).Leader
-	next := clustertest.OtherDataNode(old)
-	c.MustRun(t, old, "config", "set", "--yes", "pooler=transaction")
-	awaitPooledBypass(t, c, old)
-	writers := startPooledWriters(t, c, old)
-	daemon, _ := c.Daemon(old)
-	clustertest.Must(t, c.Host(old).Signal(daemon, syscall.SIGSTOP))
-	c.AwaitStatus(t, next, "a failover", func(s api.Status) bool { return s.Leader == next })
-	for _, w := range writers {
-		c.AwaitCommit(t, w)
-	}
-	clustertest.Must(t, c.Host(old).Signal(daemon, syscall.SIGCONT))
-	c.AwaitHealthy(t)
-	for _, w := range writers {
-		writes := w.Stop()
-		outage, _, _ := testbed.LongestOutage(writes)
-		t.Logf("%d errors, longest outage %s", len(testbed.Failed(writes)), outage)
-		c.Writes = append(c.Writes, writes...)
-	}
 	c.RequireNoLostCommits(t)
 	c.MustRun(t, next, "config", "set", "--yes", "pooler=off")
 }

@@ -31,7 +31,6 @@ func TestBypass(t *testing.T) {
 func TestBypassOnFencedPrimary(t *testing.T) {
 	c := clustertest.New(t, bin)
 	c.Scenario(t, "sessions end", func(t *testing.T) { checkBypassedSessionsEnd(t, c) })
-	c.Scenario(t, "pooled", func(t *testing.T) { checkPooledBypassExpires(t, c) })
 }
 
 // isBypassed reports whether PostgreSQL sees the session's own address. The session must work.

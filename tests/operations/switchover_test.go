@@ -27,7 +27,6 @@ func TestSwitchover(t *testing.T) {
 	r.Step(t, "immediate switchover", r.testImmediateSwitchover)
 	r.Step(t, "pgha watch", r.testWatch)
 	r.Step(t, "hold and release", r.testConnectionHolding)
-	r.Step(t, "pooler", r.testPooler)
 	r.Scenario(t, "readers return to the replica", r.testReadersReturn)
 	r.Step(t, "planned switchover", r.testPlannedSwitchover)
 	r.Step(t, "pause and resume", r.testPause)

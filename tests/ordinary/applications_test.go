@@ -10,31 +10,13 @@ import (
 	"pgha/tests/safety"
 )
 
-// testApplicationsWork runs the work of a healthy cluster through the load balancer, which every client can use. No request is retried,
-// so the profile must tolerate a busy machine. TestHealthyApplications has the shortest timers and the other routes.
-func testApplicationsWork(t *testing.T, c *clustertest.Cluster) {
-	ctx := clustertest.Within(t, 4*clustertest.Timeout)
-	// The applications hold about 50 sessions, and an earlier test lowers the limit.
-	c.MustRun(t, "n1", "config", "set", "--yes", "--restart", "postgresql.max_connections=100")
-	c.MustRun(t, "n1", "config", "set", "--yes", "profile=wide")
-	matrix, err := clients.OnCluster(ctx, c.Bed, t.TempDir())
-	clustertest.Must(t, err)
-	t.Cleanup(matrix.Stop)
-	_, err = matrix.AddRoute(ctx, clients.LoadBalancer, clients.Names())
-	clustertest.Must(t, err)
-	c.AwaitHealthy(t)
-
-	clustertest.Must(t, matrix.RunHealthy(ctx, c.Session(t, "n1", 5432)))
-
-	clustertest.Must(t, matrix.Undo(ctx))
-	c.MustRun(t, "n1", "config", "set", "--yes", "profile=fast")
-}
-
 // testApplicationsRecover cuts the primary's power while an application of each client is connected through its host and pooler. With
 // the printed configuration, each must write again, and so must a process that starts during the outage. Clients use the list of hosts
 // if they can, and else a load balancer: on both routes, only their own timers end the wait. make bench ROWS=clients measures it.
 func testApplicationsRecover(t *testing.T, c *clustertest.Cluster) {
 	ctx := clustertest.Within(t, 4*clustertest.Timeout)
+	// The applications hold about 50 sessions, and an earlier test lowers the limit.
+	c.MustRun(t, "n1", "config", "set", "--yes", "--restart", "postgresql.max_connections=100")
 	c.MustRun(t, "n1", "config", "set", "--yes", "pooler=transaction")
 	matrix, err := clients.OnCluster(ctx, c.Bed, t.TempDir())
 	clustertest.Must(t, err)

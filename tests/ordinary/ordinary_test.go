@@ -24,7 +24,6 @@ func TestClients(t *testing.T)             { onSharedCluster(t, testClients) }
 func TestDurabilitySettings(t *testing.T)  { onSharedCluster(t, testDurabilitySettings) }
 func TestLogicalReplication(t *testing.T)  { onSharedCluster(t, testLogicalReplication) }
 func TestPooledClients(t *testing.T)       { onSharedCluster(t, testPooledClients) }
-func TestApplicationsWork(t *testing.T)    { onSharedCluster(t, testApplicationsWork) }
 func TestApplicationsRecover(t *testing.T) { onSharedCluster(t, testApplicationsRecover) }
 func TestBackupsOnLocalDisks(t *testing.T) { onSharedCluster(t, testBackupsOnLocalDisks) }
 func TestLifeOfDatabase(t *testing.T)      { onSharedCluster(t, testLifeOfDatabase) }

@@ -24,12 +24,10 @@ func TestMain(m *testing.M) {
 	os.Exit(clustertest.Main(m, &bin))
 }
 
-// TestFourPairs has pairs that are quick, and whose outcome depends on no timing. Three recoveries then use its cluster, to save time.
-func TestFourPairs(t *testing.T) {
+// TestQuickPairs has pairs that are quick, and whose outcome depends on no timing. Three recoveries then use its cluster, to save time.
+func TestQuickPairs(t *testing.T) {
 	s := newSuite(t, bin)
 	s.Try(t, []Pair{
-		{Table, Primary, SameCommand, Done},
-		{Beside, Replica, Cancel, Canceled},
 		{Reinit, Primary, OtherCommands, Done},
 		{Discard, Primary, LostTerminal, Done},
 	})

@@ -9,8 +9,8 @@ import (
 var (
 	// clusterSuites start real clusters. The longest come first, so that the lanes end together.
 	clusterSuites = []string{
-		"tests/recovery", "tests/operations", "tests/systemd", "tests/faults", "tests/e2e", "tests/ordinary", "tests/backups",
-		"tests/lifetime", "tests/powercut", "tests/major", "tests/sites", "tests/security", "tests/upgrade", "tests/pairs", "tests/core",
+		"tests/recovery", "tests/operations", "tests/systemd", "tests/backups", "tests/ordinary", "tests/faults", "tests/e2e",
+		"tests/security", "tests/pairs", "tests/sites", "tests/major", "tests/powercut", "tests/upgrade", "tests/lifetime", "tests/core",
 		"tests/drill", "tests/notify", "tests/hostevents", "tests/dbimport", "tests/slowdisk",
 	}
 	// sequentialPackages have little concurrent code of their own, or spend their time in etcd or bcrypt. Only make race checks them
