@@ -44,7 +44,13 @@ var backupCases = []struct {
 		size, err := c.backUp(ctx, primary, "--full")
 		return 0, size, err
 	}},
-	{"basebackup", "`pg_basebackup`", baseBackup},
+	{"basebackup", "`pg_basebackup`", func(ctx context.Context, c *cluster, primary string) (time.Duration, int64, error) {
+		if err := c.baseBackup(ctx, primary); err != nil {
+			return 0, 0, err
+		}
+		size, err := dirSize(c.baseBackupDir())
+		return 0, size, err
+	}},
 	{"restore", "restore from `pgha backup`, until the database is available",
 		func(ctx context.Context, c *cluster, primary string) (time.Duration, int64, error) {
 			var result api.RestoreCheck
@@ -127,19 +133,15 @@ func (c *cluster) backUp(ctx context.Context, primary string, flags ...string) (
 	return result.Backup.Stored, err
 }
 
-func baseBackup(ctx context.Context, c *cluster, primary string) (time.Duration, int64, error) {
+func (c *cluster) baseBackup(ctx context.Context, primary string, flags ...string) error {
 	servers, err := host.PostgresBinDirs()
 	if err != nil || len(servers) == 0 {
-		return 0, 0, errors.Join(errNoPostgres, err)
+		return errors.Join(errNoPostgres, err)
 	}
-	_, err = c.hosts().Host(primary).RunAs(ctx, "postgres", filepath.Join(servers[0].BinDir, "pg_basebackup"),
-		"--host=/run/pgha/postgres", fmt.Sprint("--port=", postgresPort), "--username="+patroni.ReplicationUser,
+	flags = append(flags, "--host=/run/pgha/postgres", fmt.Sprint("--port=", postgresPort), "--username="+patroni.ReplicationUser,
 		"--checkpoint=fast", "--pgdata="+c.baseBackupDir())
-	if err != nil {
-		return 0, 0, err
-	}
-	size, err := dirSize(c.baseBackupDir())
-	return 0, size, err
+	_, err = c.hosts().Host(primary).RunAs(ctx, "postgres", filepath.Join(servers[0].BinDir, "pg_basebackup"), flags...)
+	return err
 }
 
 func dirSize(dir string) (size int64, err error) {

@@ -24,10 +24,19 @@ var busyParameters = map[string]string{"shared_buffers": "512MB", "max_wal_size"
 // figures are the results of one run of a busyRow or a largeRow. Each is stored as a Cost, with the key as its metric.
 type figures map[string]float64
 
+// dataSet is the content of a cluster's database.
+type dataSet int
+
+const (
+	noData dataSet = iota
+	pgbenchData
+	orderData
+)
+
 // busyRow is a measurement of the busy profile.
 type busyRow struct {
 	name, title string
-	idle        bool // a reference for a ratio, measured before the database is filled
+	data        dataSet
 	allSystems  bool
 	measure     func(c *cluster, ctx context.Context, primary string) (figures, error)
 }
@@ -42,16 +51,16 @@ const (
 )
 
 var busyRows = []busyRow{
-	{name: idleSwitchover, title: "switchover, idle", idle: true, measure: (*cluster).measurePooledSwitchover},
-	{name: idlePowerOff, title: "power-off, idle", idle: true, measure: (*cluster).measurePooledPowerOff},
-	{name: busySwitchover, title: "switchover, busy", allSystems: true, measure: (*cluster).measurePooledSwitchover},
-	{name: busyBacklog, title: "switchover, busy, with a replay backlog", measure: (*cluster).measureBacklogSwitchover},
-	{name: busyPowerOff, title: "power-off, busy", allSystems: true, measure: (*cluster).measurePooledPowerOff},
-	{name: busyBacklogOff, title: "power-off, busy, with a replay backlog", measure: (*cluster).measureBacklogPowerOff},
-	{name: ratesRow, measure: (*cluster).measureRates},
-	{name: busyArchive, measure: (*cluster).measureArchiving},
-	{name: busyIncremental, measure: (*cluster).measureIncrementalBackups},
-	{name: busyCache, measure: (*cluster).measureCacheWarming},
+	{name: idleSwitchover, title: "switchover, idle", measure: (*cluster).measurePooledSwitchover},
+	{name: idlePowerOff, title: "power-off, idle", measure: (*cluster).measurePooledPowerOff},
+	{name: busySwitchover, title: "switchover, busy", data: pgbenchData, allSystems: true, measure: (*cluster).measurePooledSwitchover},
+	{name: busyBacklog, title: "switchover, busy, with a replay backlog", data: pgbenchData, measure: (*cluster).measureBacklogSwitchover},
+	{name: busyPowerOff, title: "power-off, busy", data: pgbenchData, allSystems: true, measure: (*cluster).measurePooledPowerOff},
+	{name: busyBacklogOff, title: "power-off, busy, with a replay backlog", data: pgbenchData, measure: (*cluster).measureBacklogPowerOff},
+	{name: busyArchive, data: pgbenchData, measure: (*cluster).measureArchiving},
+	{name: busyIncremental, data: pgbenchData, measure: (*cluster).measureIncrementalBackups},
+	{name: busyCache, data: pgbenchData, measure: (*cluster).measureCacheWarming},
+	{name: ratesRow, data: orderData, measure: (*cluster).measureRates},
 }
 
 func busyRowsNamed(name string) []busyRow {
@@ -104,14 +113,14 @@ func (h *harness) measureBusy(ctx context.Context, name string, row busyRow, del
 	if err := h.dropOthers(name); err != nil {
 		return nil, err
 	}
-	if c := h.clusters[name]; c != nil && (c.async || c.instant || c.filled && row.idle) {
+	if c := h.clusters[name]; c != nil && (c.async || c.instant || c.data != noData && c.data != row.data) {
 		if err := h.drop(name); err != nil {
 			return nil, err
 		}
 	}
 	c, err := h.cluster(ctx, name)
-	if err == nil && !row.idle && !c.filled {
-		err = c.fillBusyDatabase(ctx)
+	if err == nil && c.data != row.data {
+		err = c.load(ctx, row.data)
 	}
 	if err != nil {
 		return nil, err
@@ -136,9 +145,22 @@ func (h *harness) measureBusy(ctx context.Context, name string, row busyRow, del
 	return f, nil
 }
 
+// load fills an empty database.
+func (c *cluster) load(ctx context.Context, data dataSet) error {
+	start, fill := time.Now(), c.fillBusyDatabase
+	if data == orderData {
+		fill = c.fillOrders
+	}
+	if err := fill(ctx); err != nil {
+		return fmt.Errorf("fill the database: %w", err)
+	}
+	c.data = data
+	logf("%-5s is filled after %s", c.name, time.Since(start).Round(time.Second))
+	return nil
+}
+
 // fillBusyDatabase creates pgbench's tables, which also fills pg_wal, and enables backups.
 func (c *cluster) fillBusyDatabase(ctx context.Context) error {
-	start := time.Now()
 	for _, step := range []func(primary string) error{
 		func(primary string) error { return c.setParameters(ctx, primary, busyParameters) },
 		func(primary string) error {
@@ -155,11 +177,9 @@ func (c *cluster) fillBusyDatabase(ctx context.Context) error {
 			err = step(primary)
 		}
 		if err != nil {
-			return fmt.Errorf("fill the database: %w", err)
+			return err
 		}
 	}
-	c.filled = true
-	logf("%-5s is filled after %s", c.name, time.Since(start).Round(time.Second))
 	return nil
 }
 

@@ -140,7 +140,7 @@ func (c *cluster) measurePooled(ctx context.Context, primary string, warmUp time
 		return nil, err
 	}
 	defer r.stop()
-	if c.filled {
+	if c.data == pgbenchData {
 		defer c.startReader(ctx, successor)()
 		if err := sleep(ctx, warmUp-clientInterval); err != nil {
 			return nil, err
@@ -200,7 +200,7 @@ func (c *cluster) startPool(ctx context.Context, primary string) (*workload, err
 	if err := c.createTables(ctx, primary); err != nil {
 		return nil, err
 	}
-	if !c.filled {
+	if c.data != pgbenchData {
 		return c.startSessions(ctx, replica, "", idleDelay)
 	}
 	for _, h := range []string{primary, replica} {

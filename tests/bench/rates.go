@@ -23,7 +23,14 @@ const (
 	figureBackup, figurePlainBackup   = "backup_rate", "plain_backup_rate"
 	figureRestore, figurePlainRestore = "restore_rate", "plain_restore_rate"
 	figureVerify, figurePlainVerify   = "verify_rate", "plain_verify_rate"
+	figureCompressedBackup            = "compressed_backup_rate"
 )
+
+// figureCompression is the database's size divided by that of pgha's backup.
+const figureCompression = "compression"
+
+// cpuSuffix turns the figure of a rate into that of the machine's CPU seconds during the operation.
+const cpuSuffix = "_cpu_seconds"
 
 // measureRates runs each operation with pgha and with PostgreSQL's own programs.
 func (c *cluster) measureRates(ctx context.Context, primary string) (figures, error) {
@@ -43,13 +50,14 @@ func (c *cluster) measureRates(ctx context.Context, primary string) (figures, er
 		figure string // empty if the step is not timed
 		do     func() error
 	}{
-		// Otherwise only the first of the two backups pays for a checkpoint.
+		// Otherwise only the first backup pays for a checkpoint.
 		{"", func() error { return c.writeToBothDisks(ctx, primary, "CHECKPOINT") }},
-		{figureBackup, pgha("backup", "now", "--full")},
-		{figurePlainBackup, func() error {
-			_, _, err := baseBackup(ctx, c, primary)
+		{figureBackup, func() error {
+			stored, err := c.backUp(ctx, primary, "--full")
+			f[figureCompression] = size / float64(stored)
 			return err
 		}},
+		{figurePlainBackup, func() error { return c.baseBackup(ctx, primary) }},
 		{figureRestore, pgha("restore", "--to", "latest", "--beside", "--yes")},
 		{"", pgha("restore", "drop")},
 		{figurePlainRestore, func() error { return c.restoreCopy(ctx, backup, restored) }},
@@ -57,21 +65,35 @@ func (c *cluster) measureRates(ctx context.Context, primary string) (figures, er
 		// pgha reads both nodes at once, and they share this machine's disk. So pg_checksums reads two copies too.
 		{"", func() error { return c.recoverCopy(ctx, backup) }},
 		{figurePlainVerify, func() error { return c.verifyCopies(ctx, backup, restored) }},
+		{"", func() error { return errors.Join(os.RemoveAll(backup), os.RemoveAll(restored)) }},
+		{figureCompressedBackup, func() error {
+			return c.baseBackup(ctx, primary, "--format=tar", "--compress=client-zstd:level=1,workers=2")
+		}},
 	} {
-		if step.figure != "" {
-			if err := c.emptyPageCache(ctx); err != nil {
-				return nil, err
-			}
+		if step.figure == "" {
+			err = step.do()
+		} else {
+			f[step.figure], f[step.figure+cpuSuffix], err = c.measureColdRate(ctx, size/mega, step.do)
 		}
-		start := time.Now()
-		if err := step.do(); err != nil {
+		if err != nil {
 			return nil, err
 		}
-		if step.figure != "" {
-			f[step.figure] = size / mega / time.Since(start).Seconds()
-		}
 	}
-	return f, errors.Join(os.RemoveAll(backup), os.RemoveAll(restored))
+	return f, os.RemoveAll(backup)
+}
+
+// measureColdRate runs an operation on mb megabytes that are not cached.
+func (c *cluster) measureColdRate(ctx context.Context, mb float64, do func() error) (rate, cpuSeconds float64, err error) {
+	const ticksPerSecond = 100
+	if err := c.emptyPageCache(ctx); err != nil {
+		return 0, 0, err
+	}
+	before, beforeErr := readCPUTicks()
+	start := time.Now()
+	err = do()
+	rate = mb / time.Since(start).Seconds()
+	after, afterErr := readCPUTicks()
+	return rate, (after.busy - before.busy) / ticksPerSecond, errors.Join(err, beforeErr, afterErr)
 }
 
 func evict(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }

@@ -14,6 +14,7 @@ type rateComparison struct {
 
 var rateComparisons = []rateComparison{
 	{"`pgha backup now --full`", figureBackup, "`pg_basebackup`", figurePlainBackup, 1.2},
+	{"`pgha backup now --full`", figureBackup, "`pg_basebackup` with zstd", figureCompressedBackup, 0},
 	{"`pgha restore --to latest --beside`", figureRestore, "`cp` and recovery", figurePlainRestore, 0},
 	{"`pgha doctor --data`", figureVerify, "`pg_checksums`", figurePlainVerify, 1.5},
 }
@@ -34,7 +35,7 @@ func (r results) rateTable() string {
 	var b strings.Builder
 	for _, c := range rateComparisons {
 		rates := r.rates(c.figure)
-		if len(rates) == 0 {
+		if c.timeRatio(r) == 0 {
 			continue
 		}
 		goal := "–"
@@ -47,5 +48,17 @@ func (r results) rateTable() string {
 		fmt.Fprintf(&b, "| %s | %d | %s | %s | %s | %.2f | %s |\n", c.title, len(rates), rates.summary(" MB/s", formatInt),
 			c.plainTitle, r.rates(c.plainFigure).summary(" MB/s", formatInt), c.timeRatio(r), goal)
 	}
-	return table("| command | runs | rate | reference | its rate | time, pgha ÷ reference | goal |\n|---|--:|--:|---|--:|--:|---|", b.String())
+	const header = "| command | runs | rate | reference | its rate | time, pgha ÷ reference | goal |\n|---|--:|--:|---|--:|--:|---|"
+	return table(header, b.String()) + r.backupCostNote()
+}
+
+func (r results) backupCostNote() string {
+	if len(r.rates(figureCompression)) == 0 {
+		return ""
+	}
+	cpu := func(figure string) float64 { return r.rates(figure + cpuSuffix).median() }
+	return fmt.Sprintf("\nThe database has %.0f MB, which is %.1f times the size of pgha's backup.\n"+
+		"The machine used %.1f s of CPU time during that backup, %.1f s during `pg_basebackup`, and %.1f s with zstd.\n",
+		r.rates(figureDatabaseMB).median(), r.rates(figureCompression).median(),
+		cpu(figureBackup), cpu(figurePlainBackup), cpu(figureCompressedBackup))
 }

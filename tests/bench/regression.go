@@ -32,8 +32,9 @@ func (r results) costFactors() map[string]costFactor {
 	for _, g := range quietGoals {
 		add("idle CPU, "+g.title, g.ratio(r), steadyTolerance)
 	}
+	gigabytes := r.rates(figureDatabaseMB).median() / 1000 // ratios of different databases are not comparable
 	for _, c := range rateComparisons {
-		add(c.title+" ÷ "+c.plainTitle, c.timeRatio(r), durationTolerance)
+		add(fmt.Sprintf("%s ÷ %s on %.0f GB", c.title, c.plainTitle, gigabytes), c.timeRatio(r), durationTolerance)
 	}
 	for _, row := range []string{busySwitchover, cloudSwitchover, cloudPowerOff} {
 		own, tuned := r.cost("pgha", figureDowntime, row), r.cost(tunedSystem, figureDowntime, row)

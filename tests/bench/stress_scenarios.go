@@ -135,10 +135,7 @@ func setUpBackupData(ctx context.Context, c *cluster, primary string) error {
 
 func saturateWithBackups(ctx context.Context, c *cluster, primary string) (func() error, error) {
 	copied := make(chan error)
-	go func() {
-		_, _, err := baseBackup(ctx, c, primary)
-		copied <- err
-	}()
+	go func() { copied <- c.baseBackup(ctx, primary) }()
 	_, err := c.backUp(ctx, primary, "--full")
 	return nil, errors.Join(err, <-copied, os.RemoveAll(c.baseBackupDir()))
 }

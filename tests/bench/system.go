@@ -92,8 +92,7 @@ type cluster struct {
 	instant bool
 	pooled  bool
 	demand  demand
-	// filled means that the cluster has the database of the busy profile.
-	filled bool
+	data    dataSet
 	// runTimeout defaults to waitTimeout.
 	runTimeout  time.Duration
 	lastRestore time.Time
