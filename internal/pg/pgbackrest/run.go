@@ -354,7 +354,11 @@ var lowPriorityCommands = []string{"backup", "expire", "verify"}
 // Environment is pgBackRest's whole environment for this major version of PostgreSQL.
 // Nothing is inherited, because a PGBACKREST_… variable would override the configuration file.
 func Environment(major int) []string {
-	return []string{"PATH=/usr/bin:/bin", "LC_ALL=C.UTF-8", "TZ=UTC0", "PGOPTIONS=" + pgsession.SuperuserOptions(major)}
+	return []string{
+		"PATH=/usr/bin:/bin", "LC_ALL=C.UTF-8", "TZ=UTC0", "PGOPTIONS=" + pgsession.SuperuserOptions(major),
+		// Otherwise glibc keeps returning the buffers of a block incremental backup to the kernel, which quadruples the page faults.
+		fmt.Sprint("MALLOC_TRIM_THRESHOLD_=", 64<<20), fmt.Sprint("MALLOC_MMAP_THRESHOLD_=", 32<<20),
+	}
 }
 
 func (r Runner) limit(ctx context.Context, timeout time.Duration, command string) (context.Context, context.CancelFunc) {
