@@ -77,6 +77,8 @@ func TestForeignRules(t *testing.T) {
 		"prerouting":         {"chain early { type filter hook prerouting priority raw; tcp dport 2380 drop; }", []uint16{2380}},
 		"forward":            {"chain forward { type filter hook forward priority 0; policy drop; }", nil},
 		"IPv6 without":       {"ip6:" + chain(""), nil}, // no member has an address of that family
+		"ping":               {chain("ip protocol icmp accept; ip6 nexthdr icmpv6 accept"), all},
+		"all of TCP":         {chain("ip protocol tcp accept"), nil},
 		"IPv4":               {"ip:" + chain("ip protocol tcp accept"), nil},
 		"IPv4, one protocol": {"ip:" + chain("ip protocol udp accept"), all},
 	}
@@ -99,6 +101,9 @@ func TestForeignRules(t *testing.T) {
 		{"alone", "10.0.0.10", "", all},
 		{"alone, and open to some", "10.0.0.10", "ip saddr 10.0.0.0/24 accept", nil},
 		{"IPv6, for one member", "fd00::10 fd00::11 fd00::12", "ip6 saddr fd00::11 accept", all},
+		{"alone, ping", "10.0.0.10", "ip protocol icmp accept; ip6 nexthdr icmpv6 accept", all},
+		{"IPv6, ping", "fd00::10 fd00::11", "ip protocol tcp accept; ip6 nexthdr icmpv6 accept", all},
+		{"IPv6, all of TCP", "fd00::10 fd00::11", "ip6 nexthdr tcp accept", nil},
 		{"IPv6, a network", "fd00::10 fd00::11 fd00::12", "ip6 saddr fd00::/64 tcp dport 2380 accept", []uint16{5432}},
 		{"IPv6, a set", "fd00::10 fd00::11 fd00::12", "ip6 saddr { fd00::11-fd00::12, fd01::/16 } accept", nil},
 	} {

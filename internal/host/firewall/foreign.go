@@ -293,9 +293,9 @@ func (t *foreignTable) payload(e *expr.Payload, p packet) []byte {
 	case e.Base == expr.PayloadBaseTransportHeader && e.Offset == 0 && e.Len == 4 && p.udp: // both ports, as in rules for DHCP
 		return bytes.Repeat(binary.BigEndian.AppendUint16(nil, p.port), 2)
 	case e.Base != expr.PayloadBaseNetworkHeader:
-	case e.Len == 1 && t.family == nftables.TableFamilyIPv4 && e.Offset == 9,
-		e.Len == 1 && t.family == nftables.TableFamilyIPv6 && e.Offset == 6:
-		return p.protocol()
+	case e.Len == 1 && t.family != nftables.TableFamilyIPv6 && e.Offset == 9,
+		e.Len == 1 && t.family != nftables.TableFamilyIPv4 && e.Offset == 6:
+		return p.protocol() // in an inet table, the rule has tested the family before
 	case p.from.IsValid() && e.Offset == f.offset && e.Len <= f.length:
 		return p.from.AsSlice()[:e.Len] // the first bytes are enough for some networks
 	}
