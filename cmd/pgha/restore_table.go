@@ -90,6 +90,7 @@ func printDrops(out io.Writer, found api.Drops) {
 	if len(found.Drops) == 0 {
 		fmt.Fprintf(out, "The archived WAL has no matching DROP or TRUNCATE since %s. To look further back, add --since \"2 days ago\".\n",
 			found.Since.Format("2006-01-02 15:04:05-07"))
+		fmt.Fprintln(out, "DELETE and UPDATE are not listed. To undo one, restore the table to a time before it: pgha help restore-table")
 		return
 	}
 	w := newTable(out)

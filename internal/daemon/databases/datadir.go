@@ -55,7 +55,7 @@ func (m *Manager) dataDirJob(user pgdata.Reader) schedule.Job {
 func (m *Manager) relayLauncher(ctx context.Context) {
 	var problem error
 	if text := readLauncherReport(filepath.Join(m.n.Paths.PostgresSocket(), "patroni-problem")); text != "" {
-		problem = errors.New(text)
+		problem = errors.New(withSandboxRemedy(text))
 	}
 	m.n.ProblemContext(ctx, api.CodeReplica, problem)
 	event := filepath.Join(m.n.Paths.PostgresSocket(), "patroni-event")

@@ -81,14 +81,20 @@ func (m *Manager) StartFailure() string {
 	if reason == "" {
 		return ""
 	}
-	return withRemedy(reason, m.peerPackages())
+	if text := withRemedy(reason, m.peerPackages()); text != reason {
+		return text
+	}
+	return withOverrides(reason, m.n.Config.Postgres.DataDir)
 }
 
 var (
-	missingFile   = regexp.MustCompile(`could not (?:access file|load library) "([^"]+)"`)
-	missingLocale = regexp.MustCompile(`parameter "lc_\w+": "([^"]+)"`)
-	missingZone   = regexp.MustCompile(`parameter "TimeZone": "`)
-	missingDir    = regexp.MustCompile(`directory "([^"]+)" does not exist`)
+	missingFile      = regexp.MustCompile(`could not (?:access file|load library) "([^"]+)"`)
+	missingLocale    = regexp.MustCompile(`parameter "lc_\w+": "([^"]+)"`)
+	missingZone      = regexp.MustCompile(`parameter "TimeZone": "`)
+	missingDir       = regexp.MustCompile(`directory "([^"]+)" does not exist`)
+	readOnlyLocation = regexp.MustCompile(`could not (?:set permissions on|create) directory "(/[^"]+?)(?:/PG_\d+_\d+)?": Read-only`)
+	settingFault     = regexp.MustCompile(`could not (?:map|create) .*(?:shared memory|semaphores)|parameter "|must be less than`)
+	settingName      = regexp.MustCompile(`(?m)^[ \t]*([\w.]+)`)
 )
 
 // withRemedy appends a remedy to a start failure. packages maps library names to their OS packages on other nodes.
@@ -105,11 +111,40 @@ func withRemedy(reason string, packages map[string]string) string {
 	if m := missingDir.FindStringSubmatch(reason); m != nil {
 		return fmt.Sprintf("directory %q does not exist: install -d -m 700 -o postgres -g postgres %s", m[1], sqladmin.QuoteShell(m[1]))
 	}
+	if readOnlyLocation.MatchString(reason) {
+		return withSandboxRemedy(reason)
+	}
 	if strings.Contains(reason, "Read-only file system") {
 		return reason + ": restart the service to add this disk to its sandbox (systemctl stop pgha; systemctl start pgha); " +
 			"if that does not help, the kernel has remounted the disk read-only (dmesg)"
 	}
 	return reason
+}
+
+// withSandboxRemedy appends a remedy if replay or a copy cannot create a tablespace. No link leads there yet, so a restart alone does not
+// extend the sandbox.
+func withSandboxRemedy(reason string) string {
+	m := readOnlyLocation.FindStringSubmatch(reason)
+	if m == nil {
+		return reason
+	}
+	return fmt.Sprintf("%s: unless the disk has failed (dmesg), create %[2]q for postgres on that host and add it to the sandbox "+
+		"(systemctl edit pgha: ReadWritePaths=%[2]q under [Service], then systemctl stop pgha; systemctl start pgha)", reason, m[1])
+}
+
+// withOverrides appends the names that ALTER SYSTEM has set, if a setting may have caused the failure. Without a server, no command shows
+// or resets them. Values may be secret.
+func withOverrides(reason, dataDir string) string {
+	conf, _ := postgres.ReadDataFile(dataDir, patroni.AutoConf) // PostgreSQL reports an unreadable file
+	var names []string
+	for _, m := range settingName.FindAllStringSubmatch(string(conf), -1) {
+		names = append(names, m[1])
+	}
+	if len(names) == 0 || !settingFault.MatchString(reason) {
+		return reason
+	}
+	return fmt.Sprintf("%s; ALTER SYSTEM overrides the cluster's settings for %s: if one is the cause, delete its line in %s",
+		reason, strings.Join(names, ", "), filepath.Join(dataDir, patroni.AutoConf))
 }
 
 // startFailureCache holds the reason for a failed start until PostgreSQL runs.

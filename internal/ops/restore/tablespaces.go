@@ -67,5 +67,6 @@ func detectLateTablespace(log string) error {
 	}
 	return lateTablespaceError{cluster.Errorf(cluster.CodeConflict,
 		"the tablespace in %s was created after the backup, and its directory belongs to the live database: "+
-			"choose a time before that, or run pgha backup now and choose a time after that backup", m[1])}
+			"restore this time on another host (pgha help staging-copy), "+
+			"choose a time before the tablespace, or run pgha backup now and choose a time after that backup", m[1])}
 }

@@ -62,7 +62,7 @@ var statusChecks = []Check{
 		node:   fromReport(api.CodeFloatingAddress),
 	},
 	{
-		ID: "status", Group: "PostgreSQL", Subject: "that pgha status says HEALTHY",
+		ID: "status", Group: "PostgreSQL", Subject: "other reasons why pgha status says DEGRADED",
 		causes: append(checksOfCodes(), checkMembers, checkSize, checkProcesses, "quorum", "problems"),
 		Impact: "A degraded cluster needs attention, and may not survive the next fault.",
 		Remedy: "Follow the lines marked -> in pgha status.",
