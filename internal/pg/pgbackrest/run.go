@@ -326,6 +326,10 @@ func repoFlag(repo int) string { return fmt.Sprintf("--repo=%d", repo) }
 func (r Runner) output(ctx context.Context, timeout time.Duration, command string, args ...string) ([]byte, error) {
 	stdout := &run.Buffer{Max: maxOutputBytes}
 	err := r.stream(ctx, timeout, stdout, command, args...)
+	// Until it has read its configuration, pgBackRest logs to the standard output.
+	if failed := new(Error); errors.As(err, &failed) && failed.Output == "" {
+		err = newError(command, failed.Code, errorRE.FindString(stdout.String()))
+	}
 	if err == nil && stdout.Truncated {
 		err = fmt.Errorf("the output of pgBackRest %s exceeds %d MB", command, maxOutputBytes>>20)
 	}

@@ -57,3 +57,10 @@ func TestFingerprintWithWrongPassphrase(t *testing.T) {
 	_, err := r.Fingerprint(t.Context(), 1)
 	checkError(t, err, "passphrase does not open")
 }
+
+func TestErrorOnStandardOutput(t *testing.T) {
+	r := Runner{Program: filepath.Join(t.TempDir(), "program")}
+	must.Succeed(t, os.WriteFile(r.Program, []byte("#!/bin/sh\necho 'P00  ERROR: [055]: no configuration'\nexit 55\n"), 0o700))
+	_, err := r.Info(t.Context())
+	checkError(t, err, "(error 55): no configuration")
+}
