@@ -118,3 +118,35 @@ func TestFreshHostRetryReusesCopy(t *testing.T) {
 	}
 	must.Succeed(t, b.Clear(ctx))
 }
+
+// TestFreshHostReplaysNewTablespace takes the way forward that a restore beside the live database names.
+func TestFreshHostReplaysNewTablespace(t *testing.T) {
+	s := newFixture(t)
+	ctx := t.Context()
+	s.backUp(t)
+	tablespace := s.mkdir(t, "space")
+	execSQL(t, s.live, "CREATE TABLESPACE fast LOCATION '"+tablespace+"'")
+	execSQL(t, s.live, "CREATE TABLE orders TABLESPACE fast AS SELECT 'after the backup' AS note")
+	file := queryString(t, s.live, "SELECT pg_relation_filepath('orders')")
+	execSQL(t, s.live, "CHECKPOINT") // the live server must not write the row into the new directory
+	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
+	must.Succeed(t, os.Rename(tablespace, tablespace+".live"))
+	defer func() {
+		must.Succeed(t, errors.Join(os.RemoveAll(tablespace), os.Rename(tablespace+".live", tablespace)))
+	}()
+	s.mkdir(t, "space")
+
+	h := s.freshHost()
+	h.Clone = true
+	source, err := h.FindSource(ctx, "")
+	must.Succeed(t, err)
+	must.Succeed(t, h.CheckStorage(ctx, source))
+	_, err = h.Restore(ctx, source, t.Logf)
+	must.Succeed(t, err)
+	page, err := os.ReadFile(filepath.Join(h.dataDir(), file))
+	must.Succeed(t, err)
+	if !strings.Contains(string(page), "after the backup") {
+		t.Error("the restored table lacks its row")
+	}
+	must.Succeed(t, h.Clear(ctx))
+}
