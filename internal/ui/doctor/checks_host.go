@@ -101,7 +101,7 @@ var hostChecks = []Check{
 		needs: []string{srcWAL}, causes: []string{checkLoad, checkDisk},
 		Impact: "Each lease renewal of the primary waits for a write on a quorum of nodes; slow writes can block clients unnecessarily.",
 		Remedy: "Move /var/lib/pgha to a dedicated or faster disk, or use longer timeouts: pgha config set profile=steady.",
-		node:   func(_ *Observation, f *Facts) verdict { return decideDiskLatency(f.WAL) },
+		node:   func(_ *Observation, f *Facts) verdict { return decideDiskLatency(f.WAL, f.Pgha.Settings.Profile) },
 	},
 	{
 		ID: "etcd-size", Group: "host", Subject: "etcd's size and alarms", needs: []string{srcPgha}, causes: []string{checkDisk},
@@ -254,18 +254,21 @@ func decideDisk(d Disk, oldDataDirs []string) verdict {
 	return verdict{}
 }
 
-func decideDiskLatency(w DiskLatency) verdict {
+func decideDiskLatency(w DiskLatency, profile string) verdict {
+	remedy := "pgha config set profile=steady, or a faster disk"
+	if profile == "steady" || profile == "wide" {
+		remedy = "move /var/lib/pgha to a dedicated or faster disk"
+	}
 	switch {
 	case w.Error != "":
 		return critical("cannot write to etcd's data directory: "+w.Error, "check for disk errors: journalctl -k").onNode()
 	case w.Typical > SlowWrite/2:
-		return critical(fmt.Sprintf("a small write takes %s", formatDuration(w.Typical)),
-			"pgha config set profile=steady, or a faster disk")
+		return critical(fmt.Sprintf("a small write takes %s", formatDuration(w.Typical)), remedy)
 	case w.Typical > SlowWrite/8:
-		return warn(fmt.Sprintf("a small write takes %s", formatDuration(w.Typical)), "pgha config set profile=steady, or a faster disk")
+		return warn(fmt.Sprintf("a small write takes %s", formatDuration(w.Typical)), remedy)
 	case w.Count >= 200 && w.Slow*100 > w.Count:
 		return warn(fmt.Sprintf("%d of etcd's %d writes since pgha started took longer than %s",
-			w.Slow, w.Count, formatDuration(SlowWrite)), "pgha config set profile=steady, or a faster disk")
+			w.Slow, w.Count, formatDuration(SlowWrite)), remedy)
 	}
 	return verdict{}
 }

@@ -367,6 +367,9 @@ var hostCases = []checkCase{
 	{"disk-files", "no limit", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].FreeInodes, n1.Disks[0].Inodes = 0, 0 }, OK, "", ""},
 	{"disk-speed", "slow", func(_ *Observation, n1, _ *Facts) { n1.WAL.Typical = 90 * time.Millisecond },
 		Warning, "takes 90ms", "profile=steady"},
+	{"disk-speed", "slow, with the longest timeouts", func(_ *Observation, n1, _ *Facts) {
+		n1.WAL.Typical, n1.Pgha.Settings.Profile = 90*time.Millisecond, "wide"
+	}, Warning, "takes 90ms", "move /var/lib/pgha"},
 	{"disk-speed", "too slow", func(_ *Observation, n1, _ *Facts) { n1.WAL.Typical = 400 * time.Millisecond },
 		Critical, "takes 400ms", "profile=steady"},
 	{"disk-speed", "at times", func(_ *Observation, n1, _ *Facts) { n1.WAL.Slow = 30 },
