@@ -50,6 +50,8 @@ func (c Cost) place() (part, row string) {
 		return ratesRow, ratesRow
 	case len(busyRowsNamed(c.Subject)) > 0:
 		return busyProfile, c.Subject
+	case c.Metric == costPrice:
+		return pricePart, pathRow
 	case strings.HasPrefix(c.Metric, pathRow):
 		return pathRow, c.Subject
 	case c.Metric == costHostCPU:

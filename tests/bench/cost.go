@@ -29,10 +29,6 @@ type Cost struct {
 	On      string    `json:"on"`
 }
 
-// settleTime is the wait before a new cluster counts as idle: nodes poll faster for 30 s after an event, and save their first
-// snapshot after a minute.
-const settleTime = 75 * time.Second
-
 // Values of Cost.Metric.
 const (
 	costMemory                  = "memory_mb"

@@ -84,8 +84,6 @@ func (h *harness) bringUp(ctx context.Context, name string, hosts []string) (*cl
 	var err error
 	if profile, ok := strings.CutPrefix(name, stressPrefix); ok {
 		s, err = newStressSystem(ctx, dir, h.bin, profile)
-	} else if name == baselineSystem {
-		s, err = newPgha(ctx, dir, h.baselineBin(), hosts)
 	} else if name == "pgha" || name == pooledSystem {
 		s, err = newPgha(ctx, dir, h.bin, hosts, func(o *lab.Options) { o.CloudDisks = h.cloudDisks })
 	} else {

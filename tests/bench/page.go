@@ -82,7 +82,7 @@ type part struct{ name, text string }
 func (r results) parts() []part {
 	return []part{
 		{"build", r.buildLine()}, {clientsRow, r.clientSection()}, {busyProfile, r.busySection()}, {idleCluster, r.outageSection()},
-		{pathRow, r.pathSection()}, {quietRow, r.quietSection()}, {costRow, r.costTable()},
+		{pathRow, r.pathSection()}, {pricePart, r.priceTable()}, {quietRow, r.quietSection()}, {costRow, r.costTable()},
 		{stressRow, r.stressTable()}, {scaleRow, r.scaleSection()}, {ratesRow, r.rateTable()},
 		{cloudGroup, r.cloudSection()}, {growthGroup, r.growthSection()},
 	}

@@ -51,6 +51,7 @@ type pathRoute struct {
 	referencePort int
 	minPgBouncer  string // version
 	loads         []pathLoad
+	hasPrices     bool // also measure priceSteps
 }
 
 const (
@@ -58,11 +59,15 @@ const (
 	eightWriters = "--skip-some-updates --client=8 --jobs=2"
 	prepared     = " --protocol=prepared"
 	unprepared   = " --protocol=extended"
+
+	joinScript = `\set a random(1, 400000)
+SELECT * FROM pgbench_accounts JOIN pgbench_branches USING (bid) WHERE aid > :a ORDER BY aid LIMIT 20`
 )
 
 // pathRoutes share one cluster, in this order.
 var pathRoutes = []pathRoute{
-	{name: "default", referencePort: postgresPort, loads: []pathLoad{
+	{name: "default", referencePort: postgresPort, hasPrices: true, loads: []pathLoad{
+		{name: "a join of 20 rows, 8 clients", goal: directGoal, pgbench: "--file=- --client=8 --jobs=2", script: joinScript},
 		{name: "reads, 8 clients", goal: directGoal, pgbench: eightReaders + prepared},
 		{name: "reads, 1 client", goal: directGoal, pgbench: "--select-only" + prepared},
 		{name: "writes, 8 clients", goal: directGoal, pgbench: eightWriters + prepared},
@@ -78,6 +83,11 @@ var pathRoutes = []pathRoute{
 		{name: "the same with its own `application_name`", goal: 0.45, pgbench: eightReaders + unprepared + " application_name=own"},
 		{name: "writes, 8 clients", pgbench: eightWriters + unprepared},
 	}},
+	{name: "pooler; plain has the same reset", settings: []string{"bypass=on", "pooler=transaction"}, referencePort: resettingPoolerPort,
+		loads: []pathLoad{
+			{name: "reads, 8 clients", pgbench: eightReaders + unprepared},
+			{name: "the same with its own `application_name`", pgbench: eightReaders + unprepared + " application_name=own"},
+		}},
 	{name: "pooler, `pool_reset=off`", settings: []string{"bypass=on", "pooler=transaction", "pool_reset=off"},
 		referencePort: plainPoolerPort, minPgBouncer: "1.24", // the first to keep prepared statements by default
 		loads: []pathLoad{{name: "prepared reads, 8 clients", goal: 0.85, pgbench: eightReaders + prepared}}},
@@ -156,6 +166,7 @@ func (c *cluster) preparePath(ctx context.Context) (primary string, err error) {
 	statements := []string{"ALTER ROLE " + testbed.AppUser + " SET application_name = pgbench", "CHECKPOINT",
 		// Both begin with all data in shared_buffers.
 		"SET enable_seqscan = off", "SET enable_bitmapscan = off", "SELECT sum(abalance) FROM pgbench_accounts WHERE aid > 0"}
+	statements = append(statements, priceRolesSQL()...)
 	if _, err := c.psql(ctx, primary, statements...); err != nil {
 		return "", err
 	}
@@ -172,13 +183,19 @@ func (c *cluster) measureRoute(ctx context.Context, primary string, route pathRo
 			return nil, err
 		}
 	}
-	reference := endpoint{plainPrimary, route.referencePort}
+	if route.hasPrices {
+		costs, err = c.measurePrices(ctx, primary, runs)
+		if err != nil {
+			return nil, err
+		}
+	}
+	reference := endpoint{host: plainPrimary, port: route.referencePort}
 	for _, load := range route.loads {
 		if err := c.awaitSamePrimary(ctx, primary); err != nil {
 			return nil, err
 		}
 		for range load.comparisons(runs) {
-			totals, err := c.alternate(ctx, load, endpoint{primary, readWritePort}, reference, reference)
+			totals, err := c.alternate(ctx, load, endpoint{host: primary, port: readWritePort}, reference, reference)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", load.name, err)
 			}

@@ -37,3 +37,27 @@ func (l pathLoad) goalCell(ratios sample) string {
 	}
 	return formatShort(l.goal)
 }
+
+// pricePart names the table of priceSteps on the page.
+const pricePart = "prices"
+
+func (r results) priceTable() string {
+	header, rule := "| CPU time per transaction, plain ÷ pgha |", "|---|"
+	for _, load := range priceLoads {
+		header += " " + load.name + " |"
+		rule += "--:|"
+	}
+	var b strings.Builder
+	for _, step := range priceSteps {
+		b.WriteString("| " + step.title + " |")
+		for _, load := range priceLoads {
+			ratios := r.cost("pgha", costPrice, priceSubject(step.title, load))
+			if len(ratios) == 0 {
+				return ""
+			}
+			b.WriteString(" " + ratios.summary("", func(ratio float64) string { return fmt.Sprintf("%.3f", ratio) }) + " |")
+		}
+		b.WriteString("\n")
+	}
+	return table(header+"\n"+rule, b.String())
+}

@@ -31,13 +31,16 @@ const (
 type endpoint struct {
 	host string
 	port int
+	// socketDir, if set, replaces the network with the host's Unix socket.
+	socketDir string
+	env       []string // overrides the variables of libpq
 }
 
 // sliceTotals are the sums over one client's measured slices.
 type sliceTotals struct {
 	transactions int
 	elapsed      time.Duration
-	// cpu is the whole machine's, because the kernel charges a server's incoming packets to their sender.
+	// cpu includes the client's, because the kernel charges a server's incoming packets to their sender.
 	cpu time.Duration
 }
 
@@ -114,7 +117,17 @@ func (c *cluster) startSlicedClient(ctx context.Context, load pathLoad, server e
 		"PGDATABASE=" + testbed.AppDatabase}
 	pgbench := []string{filepath.Join(installed[0].BinDir, "pgbench"), "--no-vacuum", "--time=" + formatInt(waitTimeout.Seconds()),
 		"--log", "--log-prefix=" + filepath.Join(dir, "log")}
-	s := &slicedClient{logDir: dir, cmd: c.hosts().Command(ctx, "env", slices.Concat(env, pgbench, strings.Fields(load.pgbench))...)}
+	if server.socketDir != "" {
+		if err := os.Chmod(dir, 0o777); err != nil { // postgres writes the log
+			return nil, err
+		}
+		env = append(env, "PGHOST="+server.socketDir)
+		// Neither program forks, so signals still reach pgbench.
+		pgbench = append([]string{"nsenter", "--mount", "--target=" + strconv.Itoa(c.hosts().Host(server.host).PID()),
+			"setpriv", "--reuid=postgres"}, pgbench...)
+	}
+	args := slices.Concat(env, server.env, pgbench, strings.Fields(load.pgbench))
+	s := &slicedClient{logDir: dir, cmd: c.hosts().Command(ctx, "env", args...)}
 	s.cmd.Stdin = strings.NewReader(load.script)
 	s.cmd.Stdout, s.cmd.Stderr = &s.output, &s.output
 	if err := s.cmd.Start(); err != nil {

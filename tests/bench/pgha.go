@@ -166,8 +166,10 @@ func (s *pghaSystem) setConfig(ctx context.Context, host string, args ...string)
 	return err
 }
 
+const pghaSocketDir = "/run/pgha/postgres"
+
 func (s *pghaSystem) psql(ctx context.Context, host string, statements ...string) (string, error) {
-	return runPsql(ctx, s.Host(host), "/run/pgha/postgres", statements)
+	return runPsql(ctx, s.Host(host), pghaSocketDir, statements)
 }
 
 func (s *pghaSystem) setParameters(ctx context.Context, primary string, parameters map[string]string) error {

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"pgha/internal/base/host"
+	"pgha/internal/pg/pgbouncer"
 	"pgha/tests/lab"
 	"pgha/tests/testbed"
 )
@@ -15,13 +16,14 @@ import (
 const (
 	plainPrimary, plainReplica = "plain1", "plain2"
 	plainPoolerPort            = 6432
+	resettingPoolerPort        = 6433                  // a second PgBouncer, which resets sessions as pgha's does
 	plainDir                   = "/var/lib/pgha/plain" // on the same disk as the data of pgha's hosts
 )
 
 //go:embed plain.sh
 var plainScript string
 
-// addPlainPair adds two hosts without pgha: a primary with a PgBouncer, and its synchronous replica.
+// addPlainPair adds two hosts without pgha: a primary with two PgBouncers, and its synchronous replica.
 func addPlainPair(ctx context.Context, l *lab.Lab, sharedBuffers string) error {
 	installed, err := host.PostgresBinDirs()
 	if err != nil || len(installed) == 0 {
@@ -39,6 +41,7 @@ func addPlainPair(ctx context.Context, l *lab.Lab, sharedBuffers string) error {
 		_, err := l.Host(step.host).RunAs(ctx, "postgres", "env", "--chdir="+plainDir, "PATH="+installed[0].BinDir+":/usr/sbin:/usr/bin",
 			"PRIMARY="+l.Host(plainPrimary).Addr().String(), "PGPORT="+strconv.Itoa(postgresPort),
 			"POOLER_PORT="+strconv.Itoa(plainPoolerPort), "SHARED_BUFFERS="+sharedBuffers,
+			"RESETTING_PORT="+strconv.Itoa(resettingPoolerPort), "RESET_QUERY="+pgbouncer.ResetQuery,
 			"APP_USER="+testbed.AppUser, "APP_PASSWORD="+testbed.AppPassword, "APP_DATABASE="+testbed.AppDatabase,
 			"sh", "-c", plainScript, "plain.sh", step.name)
 		if err != nil {

@@ -49,6 +49,14 @@ pooler)
 		pidfile = pooler.pid
 		logfile = pooler.log
 	END
+	cat pooler.ini - >resetting.ini <<-END
+		listen_port = $RESETTING_PORT
+		server_reset_query = $RESET_QUERY
+		server_reset_query_always = 1
+		pidfile = resetting.pid
+		logfile = resetting.log
+	END
 	pgbouncer --daemon pooler.ini
+	pgbouncer --daemon resetting.ini
 	;;
 esac

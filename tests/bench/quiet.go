@@ -6,15 +6,12 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
 
 	"pgha/internal/base/procstat"
 	"pgha/tests/lab"
-	"pgha/tests/testbed"
 )
 
 const (
@@ -24,9 +21,10 @@ const (
 	costHostCPU = "host_cpu_percent"
 	// quietWindow covers the work that pgha does once a minute. The longest period of the packages is 10 s.
 	quietWindow, stockQuietWindow = time.Minute, 20 * time.Second
-	// pooledSystem is this build with the pooler, and baselineSystem an earlier release.
-	pooledSystem, baselineSystem    = "pooled", "baseline"
-	baselineCommit, baselineVersion = "d7175009", "v0.4.0-2069-gd7175009"
+	// quietSettleTime lets the heartbeat for backups slow down, which it does at its first turn after two idle minutes.
+	quietSettleTime = 190 * time.Second
+	// pooledSystem is pgha with the pooler.
+	pooledSystem = "pooled"
 )
 
 // The programs whose CPU time is listed. Each includes its exited children.
@@ -51,34 +49,28 @@ func (p *progress) pendingQuietTasks(o options) []task {
 	}}}
 }
 
-// measureQuiet measures the three clusters of pgha in the same windows. The packages then replace two of
-// them, so that each cluster has two neighbours.
+// measureQuiet measures the systems that quietGoals compare in the same windows. The stock packages then replace the
+// tuned ones, so that each cluster has two neighbours.
 func (h *harness) measureQuiet(ctx context.Context, o options) ([]Cost, error) {
-	root, err := os.Getwd()
-	if err = errors.Join(err, h.close()); err != nil {
-		return nil, err
-	}
-	if err := testbed.BuildRelease(ctx, root, baselineCommit, "pgha/api.Version="+baselineVersion, h.baselineBin()); err != nil {
-		return nil, err
-	}
 	setups, err := h.measureSetups(ctx, o)
 	if err != nil {
 		return nil, err
 	}
-	costs, err := h.measureWindows(ctx, o, settleTime, quietWindow, "pgha", pooledSystem, baselineSystem)
+	compared := []string{"pgha", pooledSystem}
+	if slices.Contains(o.systems, tunedSystem) {
+		compared = append(compared, tunedSystem)
+	}
+	costs, err := h.measureWindows(ctx, o, quietSettleTime, quietWindow, compared...)
 	costs = append(costs, setups...)
-	packages := o.packageSystems()
-	if err != nil || len(packages) == 0 {
+	if err != nil || !slices.Contains(o.systems, "stock") {
 		return costs, err
 	}
-	if err := h.dropOthers("pgha"); err != nil {
+	if err := h.drop(tunedSystem); err != nil {
 		return nil, err
 	}
-	stock, err := h.measureWindows(ctx, o, stockQuietWindow/2, stockQuietWindow, packages...)
+	stock, err := h.measureWindows(ctx, o, stockQuietWindow/2, stockQuietWindow, "stock")
 	return append(costs, stock...), err
 }
-
-func (h *harness) baselineBin() string { return filepath.Join(h.dir, "pgha") }
 
 // measureWindows creates a cluster of each system, lets them settle, and measures one window more than there are runs.
 func (h *harness) measureWindows(ctx context.Context, o options, settle, window time.Duration, systems ...string) ([]Cost, error) {

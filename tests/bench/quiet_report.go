@@ -33,7 +33,7 @@ func (r results) quietSection() string {
 	var rows, goals strings.Builder
 	addRow := func(title, subject string) {
 		rows.WriteString("| " + title + " |")
-		for _, system := range []string{"pgha", pooledSystem, baselineSystem, "stock", tunedSystem} {
+		for _, system := range []string{"pgha", pooledSystem, "stock", tunedSystem} {
 			rows.WriteString(" " + r.cost(system, costHostCPU, subject).summary("", formatShort) + " |")
 		}
 		rows.WriteString("\n")
@@ -49,6 +49,6 @@ func (r results) quietSection() string {
 			fmt.Fprintf(&goals, "| %s | %.2f | at most %.2f%s |\n", g.title, ratio, g.limit, missedUnless(ratio <= g.limit))
 		}
 	}
-	return table("| % of one core | pgha | with the pooler | pgha 0.4.0 | packages | tuned packages |\n|---|--:|--:|--:|--:|--:|", rows.String()) +
+	return table("| % of one core | pgha | with the pooler | packages | tuned packages |\n|---|--:|--:|--:|--:|", rows.String()) +
 		table("| the primary's host | ratio | goal |\n|---|--:|---|", goals.String())
 }

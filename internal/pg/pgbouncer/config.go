@@ -34,7 +34,7 @@ const (
 	defaultMaxClients = 2000
 )
 
-// resetQuery does the work of DISCARD ALL, but keeps the cached plans of functions and foreign keys. PgBouncer sends at most 500 bytes.
+// ResetQuery does the work of DISCARD ALL, but keeps the cached plans of functions and foreign keys. PgBouncer sends at most 500 bytes.
 // From 1.22 on, it notices DEALLOCATE ALL and prepares statements again. DISCARD ALL alone is unsafe in 1.18 to 1.25:
 //
 //   - PgBouncer reuses a connection whose reset has failed. So an error ends the session, and the client's timeout does not apply.
@@ -42,7 +42,7 @@ const (
 //     previous client's query. So UNLISTEN is not enough: the cast fails for any channel, which ends a session that listens.
 //
 // Planning the SELECT is the largest cost, so it has neither FROM nor a subquery. It must not wait for a deferrable snapshot.
-const resetQuery = "SET exit_on_error = on; SET statement_timeout = 0; SET TRANSACTION ISOLATION LEVEL READ COMMITTED; " +
+const ResetQuery = "SET exit_on_error = on; SET statement_timeout = 0; SET TRANSACTION ISOLATION LEVEL READ COMMITTED; " +
 	"CLOSE ALL; SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; " +
 	"SELECT pg_catalog.concat('LISTEN ends a pooled session: ', pg_catalog.pg_listening_channels())::int " +
 	"WHERE pg_catalog.pg_advisory_unlock_all() IS NOT NULL; " +
@@ -167,7 +167,7 @@ func Render(c Config) ([]byte, error) {
 		PeerIDs                               []uint16
 		TracksPrepared, TracksExtra           bool
 		Databases                             []databaseEntry
-	}{c, AuthUser, consoleUser, ciphers, resetQuery, serverLifetime, PeerID(c.Self), slices.Compact(peers),
+	}{c, AuthUser, consoleUser, ciphers, ResetQuery, serverLifetime, PeerID(c.Self), slices.Compact(peers),
 		TracksPreparedStatements(c.Version), TracksIntervalStyle(c.Version), c.databases()})
 	if err != nil {
 		return nil, fmt.Errorf("render PgBouncer's configuration: %w", err)
