@@ -81,10 +81,7 @@ func (m *Manager) StartFailure() string {
 	if reason == "" {
 		return ""
 	}
-	if text := withRemedy(reason, m.peerPackages()); text != reason {
-		return text
-	}
-	return withOverrides(reason, m.n.Config.Postgres.DataDir)
+	return withOverrides(withRemedy(reason, m.peerPackages()), m.n.Config.Postgres.DataDir)
 }
 
 var (
@@ -93,8 +90,9 @@ var (
 	missingZone      = regexp.MustCompile(`parameter "TimeZone": "`)
 	missingDir       = regexp.MustCompile(`directory "([^"]+)" does not exist`)
 	readOnlyLocation = regexp.MustCompile(`could not (?:set permissions on|create) directory "(/[^"]+?)(?:/PG_\d+_\d+)?": Read-only`)
-	settingFault     = regexp.MustCompile(`could not (?:map|create) .*(?:shared memory|semaphores)|parameter "|must be less than`)
-	settingName      = regexp.MustCompile(`(?m)^[ \t]*([\w.]+)`)
+	settingFault     = regexp.MustCompile(`could not (?:map|create) .*(?:shared memory|semaphores)|parameter "|must be less than|` +
+		`could not (?:access file|load library)`)
+	settingName = regexp.MustCompile(`(?m)^[ \t]*([\w.]+)`)
 )
 
 // withRemedy appends a remedy to a start failure. packages maps library names to their OS packages on other nodes.

@@ -89,6 +89,8 @@ func TestWithOverrides(t *testing.T) {
 	path := filepath.Join(dir, "postgresql.auto.conf")
 	for _, c := range []struct{ reason, conf, added string }{
 		{noMemory, header, ""},
+		{`could not access file "": No such file or directory`, `shared_preload_libraries = '""'`,
+			"; ALTER SYSTEM overrides the cluster's settings for shared_preload_libraries: if one is the cause, delete its line in " + path},
 		{"could not locate a valid checkpoint record", settings, ""},
 		{noMemory, settings,
 			"; ALTER SYSTEM overrides the cluster's settings for huge_pages, app.key: if one is the cause, delete its line in " + path},
