@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,7 +11,6 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
-	"golang.org/x/term"
 
 	"pgha/api"
 	"pgha/internal/base/textfile"
@@ -118,7 +118,7 @@ func runBackupOn(c *cli.Context) error {
 		return err
 	}
 	if repo.Kind != pgbackrest.Directory && !req.Identity {
-		text, err := readRepoKey(c.String("key-file"), repo.Kind)
+		text, err := readRepoKey(c.Context, c.String("key-file"), repo.Kind)
 		if err != nil {
 			return err
 		}
@@ -228,7 +228,7 @@ func reflectsResult(b *api.Backups, result api.BackupResult) bool {
 const backupStatusTimeout = 10 * time.Second
 
 // readRepoKey reads a repository's access key from file, or prompts for it. An empty result keeps the previous key.
-func readRepoKey(file string, kind pgbackrest.Kind) (string, error) {
+func readRepoKey(ctx context.Context, file string, kind pgbackrest.Kind) (string, error) {
 	var text string
 	var err error
 	switch {
@@ -243,11 +243,7 @@ func readRepoKey(file string, kind pgbackrest.Kind) (string, error) {
 		if kind == pgbackrest.S3 {
 			question = "Key as ID:SECRET (empty keeps the current key): "
 		}
-		fmt.Fprint(os.Stderr, question)
-		var input []byte
-		input, err = term.ReadPassword(int(os.Stdin.Fd()))
-		text = string(input)
-		fmt.Fprintln(os.Stderr)
+		text, err = askSecret(ctx, question)
 	}
 	if err != nil {
 		return "", fmt.Errorf("read the repository's access key: %w", err)

@@ -50,14 +50,14 @@ func TestAzureKeyFromPowerShell(t *testing.T) {
 	if err := os.WriteFile(file, utf16, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	text, err := readRepoKey(file, pgbackrest.Azure)
+	text, err := readRepoKey(t.Context(), file, pgbackrest.Azure)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, secret, err := parseRepoKey(text, pgbackrest.Azure); secret != token || err != nil {
 		t.Errorf("got %q, %v", secret, err)
 	}
-	if _, err := readRepoKey(token, pgbackrest.Azure); err == nil || strings.Contains(err.Error(), token) {
+	if _, err := readRepoKey(t.Context(), token, pgbackrest.Azure); err == nil || strings.Contains(err.Error(), token) {
 		t.Errorf("a key in place of the file name: %v", err)
 	}
 }

@@ -115,7 +115,7 @@ func withRepoKey(c *cli.Context, key backup.RecoveryKey) (backup.RecoveryKey, er
 	if repo.Kind == pgbackrest.Directory {
 		return key, fmt.Errorf("the backups are in %s, and a directory has no key: leave out --key-file", key.Store)
 	}
-	text, err := readRepoKey(c.String("key-file"), repo.Kind)
+	text, err := readRepoKey(c.Context, c.String("key-file"), repo.Kind)
 	if err != nil {
 		return key, err
 	}

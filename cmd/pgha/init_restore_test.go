@@ -52,7 +52,7 @@ func TestKeyFileEncodings(t *testing.T) {
 		if err := os.WriteFile(file, encode(k.Secrets.Key.Secret), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := readRepoKey(file, pgbackrest.Azure); err != nil || got != k.Secrets.Key.Secret {
+		if got, err := readRepoKey(t.Context(), file, pgbackrest.Azure); err != nil || got != k.Secrets.Key.Secret {
 			t.Errorf("the store's key, saved %s: %q, %v", name, got, err)
 		}
 	}

@@ -51,19 +51,41 @@ func confirmClusterName(ctx context.Context, plan, cluster string) error {
 	return err
 }
 
-// ask prints prompt and returns the operator's answer without surrounding space. A signal declines: Ctrl-C does not end the read,
-// and behind sudo's own terminal a hangup need not end it either.
+// ask prints prompt and returns the operator's answer without surrounding space.
 func ask(ctx context.Context, prompt string) (string, error) {
 	if !isTerminal(os.Stdin) {
 		return "", fmt.Errorf("there is no terminal to ask on: run it with --yes (%w)", errDeclined)
 	}
 	fmt.Fprint(os.Stderr, prompt)
-	var line string
+	input := bufio.NewReader(os.Stdin)
+	line, err := awaitAnswer(ctx, func() ([]byte, error) { return input.ReadBytes('\n') })
+	if errors.Is(err, io.EOF) {
+		return line, nil
+	}
+	return line, err
+}
+
+// askSecret is like ask, without echo.
+func askSecret(ctx context.Context, prompt string) (string, error) {
+	fd := int(os.Stdin.Fd())
+	state, err := term.GetState(fd)
+	if err != nil {
+		return "", err
+	}
+	fmt.Fprint(os.Stderr, prompt)
+	secret, err := awaitAnswer(ctx, func() ([]byte, error) { return term.ReadPassword(fd) })
+	fmt.Fprintln(os.Stderr)
+	return secret, errors.Join(err, term.Restore(fd, state)) // an abandoned read leaves the echo off
+}
+
+// awaitAnswer lets a signal decline: Ctrl-C does not end a read, and behind sudo's own terminal a hangup need not end it either.
+func awaitAnswer(ctx context.Context, read func() ([]byte, error)) (string, error) {
+	var line []byte
 	var err error
-	input, answered := bufio.NewReader(os.Stdin), make(chan struct{})
+	answered := make(chan struct{})
 	go func() {
 		defer close(answered)
-		line, err = input.ReadString('\n')
+		line, err = read()
 	}()
 	select {
 	case <-answered:
@@ -72,10 +94,10 @@ func ask(ctx context.Context, prompt string) (string, error) {
 	case <-ctx.Done():
 		return "", errDeclined
 	}
-	if err != nil && !errors.Is(err, io.EOF) {
-		return "", fmt.Errorf("read answer: %w", err)
+	if err != nil {
+		err = fmt.Errorf("read answer: %w", err)
 	}
-	return strings.TrimSpace(line), nil
+	return strings.TrimSpace(string(line)), err
 }
 
 // progress prints a command's current activity to stderr, one line per change, so that long waits are not silent.

@@ -23,7 +23,15 @@ func TestInterruptEndsPrompt(t *testing.T) {
 	captureOutput(t, "", func() {
 		os.Stdin = tty
 		must.Succeed(t, confirm(ctx, false, "Continue?"))
+		_, err = keyboard.WriteString("key\n")
+		must.Succeed(t, err)
+		if key, err := askSecret(ctx, "Key: "); key != "key" || err != nil {
+			t.Errorf("got the secret %q, %v", key, err)
+		}
 		interrupt()
+		if _, err := askSecret(ctx, "Key: "); !errors.Is(err, errDeclined) {
+			t.Errorf("the prompt for a secret returned %v", err)
+		}
 		err = confirmClusterName(ctx, "", "shop")
 	})
 	if !errors.Is(err, errDeclined) {
