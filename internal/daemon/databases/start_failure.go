@@ -92,7 +92,6 @@ var (
 	readOnlyLocation = regexp.MustCompile(`could not (?:set permissions on|create) directory "(/[^"]+?)(?:/PG_\d+_\d+)?": Read-only`)
 	settingFault     = regexp.MustCompile(`could not (?:map|create) .*(?:shared memory|semaphores)|parameter "|must be less than|` +
 		`could not (?:access file|load library)`)
-	settingName = regexp.MustCompile(`(?m)^[ \t]*([\w.]+)`)
 )
 
 // withRemedy appends a remedy to a start failure. packages maps library names to their OS packages on other nodes.
@@ -133,12 +132,17 @@ func withSandboxRemedy(reason string) string {
 // withOverrides appends the names that ALTER SYSTEM has set, if a setting may have caused the failure. Without a server, no command shows
 // or resets them. Values may be secret.
 func withOverrides(reason, dataDir string) string {
+	if !settingFault.MatchString(reason) {
+		return reason
+	}
 	conf, _ := postgres.ReadDataFile(dataDir, patroni.AutoConf) // PostgreSQL reports an unreadable file
 	var names []string
-	for _, m := range settingName.FindAllStringSubmatch(string(conf), -1) {
-		names = append(names, m[1])
+	for line := range strings.Lines(string(conf)) {
+		if name := patroni.ParameterName(line); name != "" {
+			names = append(names, name)
+		}
 	}
-	if len(names) == 0 || !settingFault.MatchString(reason) {
+	if len(names) == 0 {
 		return reason
 	}
 	return fmt.Sprintf("%s; ALTER SYSTEM overrides the cluster's settings for %s: if one is the cause, delete its line in %s",

@@ -73,6 +73,11 @@ func TestSandboxRemedy(t *testing.T) {
 			t.Errorf("the remedy lacks the location: %s", got)
 		}
 	}
+	// pg_basebackup names the first missing parent. It creates the rest of the path once postgres can write there.
+	parent := withSandboxRemedy(`pg_basebackup: error: could not create directory "/data": Read-only file system`)
+	if !strings.Contains(parent, `create "/data" for postgres`) || !strings.Contains(parent, `ReadWritePaths="/data" `) {
+		t.Errorf("the remedy does not make the parent writable: %s", parent)
+	}
 	const full = `could not create directory "/data/x": No space left on device`
 	if got := withSandboxRemedy(full); got != full {
 		t.Errorf("got %q, want no remedy", got)
@@ -89,6 +94,8 @@ func TestWithOverrides(t *testing.T) {
 	path := filepath.Join(dir, "postgresql.auto.conf")
 	for _, c := range []struct{ reason, conf, added string }{
 		{noMemory, header, ""},
+		{noMemory, "\n #work_mem = 1\nApp.Key'secret'\n",
+			"; ALTER SYSTEM overrides the cluster's settings for app.key: if one is the cause, delete its line in " + path},
 		{`could not access file "": No such file or directory`, `shared_preload_libraries = '""'`,
 			"; ALTER SYSTEM overrides the cluster's settings for shared_preload_libraries: if one is the cause, delete its line in " + path},
 		{"could not locate a valid checkpoint record", settings, ""},

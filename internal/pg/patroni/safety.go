@@ -119,15 +119,21 @@ func isRevertedByPatroni(name string) bool {
 // AutoConf is the file in the data directory that ALTER SYSTEM writes.
 const AutoConf = "postgresql.auto.conf"
 
+// ParameterName returns the lowercase name that a line of postgresql.auto.conf sets, or "" for a comment or an empty line.
+func ParameterName(line string) string {
+	name := strings.ToLower(strings.TrimSpace(line))
+	if i := strings.IndexAny(name, " \t='#"); i >= 0 {
+		return name[:i]
+	}
+	return name
+}
+
 // StripAutoReverted returns the postgresql.auto.conf text conf without the parameters that pgha reverts, and the names of the
 // removed parameters.
 func StripAutoReverted(conf string) (stripped string, names []string) {
 	var out strings.Builder
 	for line := range strings.Lines(conf) {
-		name := strings.ToLower(strings.TrimSpace(line))
-		if i := strings.IndexAny(name, " \t="); i >= 0 {
-			name = name[:i]
-		}
+		name := ParameterName(line)
 		if !IsAutoReverted(name) {
 			out.WriteString(line)
 		} else if !slices.Contains(names, name) {
