@@ -36,7 +36,7 @@ var hostChecks = []Check{
 		ID: checkLoad, Group: "host", Subject: "the host's load average", needs: []string{srcKernel},
 		Impact: "Overload delays these checks and the primary's lease renewals. If the write lease expires, clients are blocked.",
 		Remedy: "Check the processes with top; state D means waiting for disk I/O. For PostgreSQL, list the queries: SELECT state, " +
-			"query FROM pg_stat_activity in pgha psql. Longer timeouts tolerate more load: pgha config set profile=steady.",
+			"query FROM pg_stat_activity in pgha psql. Longer timeouts tolerate more load: " + profileChoice,
 		node: func(_ *Observation, f *Facts) verdict {
 			k := f.Kernel
 			if k.Load < float64(k.CPUs*maxLoadPerCPU) {
@@ -100,7 +100,7 @@ var hostChecks = []Check{
 		ID: "disk-speed", Group: "host", Subject: "the fsync latency of etcd's disk",
 		needs: []string{srcWAL}, causes: []string{checkLoad, checkDisk},
 		Impact: "Each lease renewal of the primary waits for a write on a quorum of nodes; slow writes can block clients unnecessarily.",
-		Remedy: "Move /var/lib/pgha to a dedicated or faster disk, or use longer timeouts: pgha config set profile=steady.",
+		Remedy: "Move /var/lib/pgha to a dedicated or faster disk, or use longer timeouts: " + profileChoice,
 		node:   func(_ *Observation, f *Facts) verdict { return decideDiskLatency(f.WAL, f.Pgha.Settings.Profile) },
 	},
 	{
@@ -254,11 +254,22 @@ func decideDisk(d Disk, oldDataDirs []string) verdict {
 	return verdict{}
 }
 
-func decideDiskLatency(w DiskLatency, profile string) verdict {
-	remedy := "pgha config set profile=steady, or a faster disk"
-	if profile == "steady" || profile == "wide" {
-		remedy = "move /var/lib/pgha to a dedicated or faster disk"
+// profileChoice is for pgha doctor explain, which does not know the current profile.
+const profileChoice = "pgha config set profile=NAME, where steady waits longer than fast, and wide waits longest."
+
+// longerTimeoutsOr advises the next profile with longer timeouts, if there is one, and another remedy.
+func longerTimeoutsOr(profile, other string) string {
+	switch profile {
+	case "wide":
+		return other
+	case "steady":
+		return "pgha config set profile=wide, or " + other
 	}
+	return "pgha config set profile=steady, or " + other
+}
+
+func decideDiskLatency(w DiskLatency, profile string) verdict {
+	remedy := longerTimeoutsOr(profile, "move /var/lib/pgha to a dedicated or faster disk")
 	switch {
 	case w.Error != "":
 		return critical("cannot write to etcd's data directory: "+w.Error, "check for disk errors: journalctl -k").onNode()

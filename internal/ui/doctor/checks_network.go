@@ -25,7 +25,7 @@ var networkChecks = []Check{
 		ID: "latency", Group: "network", Subject: "that the network latency suits the timing profile",
 		needs: []string{srcNetwork, srcPgha}, causes: []string{checkLoad, checkNetwork, checkMembers},
 		Impact: "Each lease renewal needs a quorum; high latency can fence the primary unnecessarily.",
-		Remedy: "Use timeouts that suit the latency: pgha config set profile=steady, or wide.",
+		Remedy: "Use timeouts that suit the latency: " + profileChoice,
 		node:   decideLatency,
 	},
 	{
@@ -149,7 +149,7 @@ func decideLatency(o *Observation, f *Facts) verdict {
 		case !otherSite && r.Trip > limit:
 			vs = append(vs, warn(fmt.Sprintf("the round trip to %s takes %s, too long for profile %s",
 				r.Member, formatDuration(r.Trip), cmp.Or(f.Pgha.Settings.Profile, "fast")),
-				"pgha config set profile=steady, or wide; or remove a distant replica and join it again with pgha token create --site NAME"))
+				longerTimeoutsOr(f.Pgha.Settings.Profile, "remove a distant replica and join it again with pgha token create --site NAME")))
 		}
 	}
 	return combine(vs...)

@@ -300,6 +300,9 @@ var networkCases = []checkCase{
 		OK, "", ""},
 	{"latency", "a site too far", func(o *Observation, n1, _ *Facts) { o.Members[1].Site, n1.Reached[0].Trip = "west", time.Second },
 		Warning, "limit between sites is 400ms", "closer site"},
+	{"latency", "too far for steady", func(_ *Observation, n1, _ *Facts) {
+		n1.Reached[0].Trip, n1.Pgha.Settings.Profile = 300*time.Millisecond, "steady"
+	}, Warning, "too long for profile steady", "profile=wide, or remove"},
 	{"latency", "far, with timers for it", func(_ *Observation, n1, _ *Facts) {
 		n1.Reached[0].Trip, n1.Pgha.Settings.Profile = 150*time.Millisecond, "steady"
 	}, OK, "", ""},
@@ -491,4 +494,11 @@ var systemCases = []checkCase{
 	}, Warning, "not been saved", "pgha snapshot save"},
 	{"snapshots", "new node", func(_ *Observation, n1, _ *Facts) { n1.Files.Snapshot = time.Time{} }, OK, "", ""},
 	{"join-tokens", "open", func(_ *Observation, n1, _ *Facts) { n1.Pgha.JoinOpen = true }, Note, "still valid", "pgha token list"},
+}
+
+func TestNoProfileIsAdvisedAfterWide(t *testing.T) {
+	const other = "use a faster disk"
+	if got := longerTimeoutsOr("wide", other); got != other {
+		t.Errorf("got %q, want %q", got, other)
+	}
 }
