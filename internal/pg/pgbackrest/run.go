@@ -326,10 +326,6 @@ func repoFlag(repo int) string { return fmt.Sprintf("--repo=%d", repo) }
 func (r Runner) output(ctx context.Context, timeout time.Duration, command string, args ...string) ([]byte, error) {
 	stdout := &run.Buffer{Max: maxOutputBytes}
 	err := r.stream(ctx, timeout, stdout, command, args...)
-	// Until it has read its configuration, pgBackRest logs to the standard output.
-	if failed := new(Error); errors.As(err, &failed) && failed.Output == "" {
-		err = newError(command, failed.Code, errorRE.FindString(stdout.String()))
-	}
 	if err == nil && stdout.Truncated {
 		err = fmt.Errorf("the output of pgBackRest %s exceeds %d MB", command, maxOutputBytes>>20)
 	}
@@ -338,8 +334,14 @@ func (r Runner) output(ctx context.Context, timeout time.Duration, command strin
 
 // stream runs a command and streams its standard output.
 func (r Runner) stream(ctx context.Context, timeout time.Duration, to io.Writer, command string, args ...string) error {
-	return r.run(ctx, timeout, to, &run.Buffer{Max: maxLogBytes}, command,
+	head := &run.Buffer{Max: maxLogBytes}
+	err := r.run(ctx, timeout, io.MultiWriter(head, to), &run.Buffer{Max: maxLogBytes}, command,
 		append(args, "--log-level-console=off", "--log-level-stderr=warn")...)
+	// Until it has read its configuration, pgBackRest logs to the standard output.
+	if failed := new(Error); errors.As(err, &failed) && failed.Output == "" {
+		return newError(command, failed.Code, errorRE.FindString(head.String()))
+	}
+	return err
 }
 
 // runLogged runs a command that only logs, and reports its progress.

@@ -63,4 +63,6 @@ func TestErrorOnStandardOutput(t *testing.T) {
 	must.Succeed(t, os.WriteFile(r.Program, []byte("#!/bin/sh\necho 'P00  ERROR: [055]: no configuration'\nexit 55\n"), 0o700))
 	_, err := r.Info(t.Context())
 	checkError(t, err, "(error 55): no configuration")
+	_, err = r.Archive(t.Context(), 1, "17-1")
+	checkError(t, err, "(error 55): no configuration")
 }
