@@ -164,7 +164,7 @@ func missingDependencies(self string, s postgres.DependencyReport, packages map[
 			l.What = "table space in " + dep.Name
 			l.Fails = "has no directory " + dep.Name + " for a tablespace"
 			l.Text = "this host has no such directory, but a tablespace needs it"
-			l.Mend = "mount the disk that it is on"
+			l.Mend = "mount the disk that holds " + dep.Name
 			if s.Recovery { // a primary may have the only copy
 				l.Mend += ", or make a new copy: pgha reinit " + self
 			}
