@@ -25,6 +25,7 @@ func (d *Daemon) memberHost() member.Host {
 			return nil
 		},
 		Removal: d.selfFence.Removal, MarkRemoved: d.selfFence.MarkRemoved,
+		PostgresUID: func() uint32 { return d.owners.Postgres.UID },
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
@@ -85,8 +84,7 @@ func (m *Manager) repositoryUID() uint32 {
 	if store, err := pgbackrest.ParseStore(backups.Store); err != nil || store.Kind != pgbackrest.Directory {
 		return 0
 	}
-	owner, _ := host.Credential(patroni.OSUser) // zero after an error
-	return owner.Uid
+	return m.host.PostgresUID()
 }
 
 // checkJoin returns an error if a new member cannot join. It runs before any change.

@@ -34,6 +34,8 @@ type Host struct {
 	CA func() (*pki.CA, error)
 	// Admit opens the firewall to newly admitted members.
 	Admit func()
+	// PostgresUID returns the UID with which PostgreSQL runs. Only a data node may call it.
+	PostgresUID func() uint32
 
 	// BeginLeave prevents stopped processes from being restarted until AbortLeave is called.
 	BeginLeave, AbortLeave func()
