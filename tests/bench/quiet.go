@@ -21,8 +21,8 @@ const (
 	costHostCPU = "host_cpu_percent"
 	// quietWindow covers the work that pgha does once a minute. The longest period of the packages is 10 s.
 	quietWindow, stockQuietWindow = time.Minute, 20 * time.Second
-	// quietSettleTime lets the heartbeat for backups slow down, which it does at its first turn after two idle minutes.
-	quietSettleTime = 190 * time.Second
+	// quietSettleTime covers the first slow heartbeat for backups. Until its checkpoint, PostgreSQL's timed one costs WAL files too.
+	quietSettleTime = 7 * time.Minute
 	// pooledSystem is pgha with the pooler.
 	pooledSystem = "pooled"
 )
@@ -132,6 +132,10 @@ func (h *harness) prepareQuiet(ctx context.Context, name string) (primary string
 		if err := c.system.(*pghaSystem).setConfig(ctx, primary, "pooler=transaction"); err != nil {
 			return "", err
 		}
+	}
+	// etcd's leader uses more CPU time than a follower, and the packages elect any host.
+	if err := c.moveEtcdLeader(ctx, witness); err != nil {
+		return "", err
 	}
 	return primary, c.ensureBackups(ctx, primary)
 }
