@@ -5,7 +5,7 @@
 // Invariants:
 //
 //   - Every figure in the generated part of the page comes from a line in results; a test checks this.
-//   - No run is repeated or dropped for its result. The command fails if pgha has missed a headline, or if a ratio has regressed.
+//   - No run is repeated or dropped for its result. The command fails if pgha has broken a guarantee, or if a figure has regressed.
 //     A regression is printed but not written.
 //   - Each run is saved immediately, so an interrupted benchmark of the same binary resumes.
 //   - A failed run is retried once at the end and does not stop the others.

@@ -194,7 +194,7 @@ func rowNames() []string {
 	return names
 }
 
-// run takes the pending measurements, compares them with the published results and the headlines, and publishes them.
+// run takes the pending measurements, compares them with the published results, and publishes them.
 func run(ctx context.Context) error {
 	o, err := readOptions(ctx)
 	if err != nil {
@@ -222,7 +222,7 @@ func run(ctx context.Context) error {
 		regressions = p.checkRegressions(published)
 	}
 	publishErr := p.publish(o, err == nil, regressions)
-	return errors.Join(err, publishErr, regressions, p.checkHeadlines(o.profile), p.checkCloudSafety())
+	return errors.Join(err, publishErr, regressions, p.checkGuarantees(), p.checkCloudSafety())
 }
 
 // systemNames are in the order in which they take turns.

@@ -84,7 +84,7 @@ func (r results) parts() []part {
 		{"build", r.buildLine()}, {clientsRow, r.clientSection()}, {busyProfile, r.busySection()}, {idleCluster, r.outageSection()},
 		{pathRow, r.pathSection()}, {pricePart, r.priceTable()}, {quietRow, r.quietSection()}, {costRow, r.costTable()},
 		{stressRow, r.stressTable()}, {scaleRow, r.scaleSection()}, {ratesRow, r.rateTable()},
-		{cloudGroup, r.cloudSection()}, {growthGroup, r.growthSection()},
+		{cloudGroup, r.cloudSection()}, {growthGroup, r.growthSection()}, {headlinePart, r.headlineTable()},
 	}
 }
 

@@ -8,19 +8,26 @@ import (
 	"slices"
 )
 
-// A ratio has regressed if it exceeds the published one by these factors. Single runs differ from their median by about a tenth in
+// A figure has regressed if it exceeds the published one by these factors. Single runs differ from their median by about a tenth in
 // throughput and CPU time, and by up to a fifth in duration.
 const steadyTolerance, durationTolerance = 1.2, 1.4
 
-// costFactor is pgha's time or CPU time ÷ its reference's, so less is better.
-type costFactor struct{ value, tolerance float64 }
+// watchedFigure is a headline, or pgha's time or CPU time ÷ its reference's, so less is better.
+type watchedFigure struct {
+	value float64
+	limit float64 // a later value above it is a regression
+}
 
-// costFactors returns the measured ratios by their titles. Unlike times and rates, they can be compared between machines.
-func (r results) costFactors() map[string]costFactor {
-	all := map[string]costFactor{}
+// watchedFigures returns the measured figures by their titles. Ratios can be compared between machines. Headlines are times, which
+// depend on the machine, so one that meets its goal never counts as a regression.
+func (r results) watchedFigures() map[string]watchedFigure {
+	all := map[string]watchedFigure{}
+	for _, h := range r.headlines() {
+		all["downtime in seconds of "+h.title] = watchedFigure{h.downtime, max(h.goal, h.downtime*durationTolerance)}
+	}
 	add := func(title string, value, tolerance float64) {
 		if value > 0 && !math.IsInf(value, 1) { // otherwise one side was not measured
-			all[title] = costFactor{value, tolerance}
+			all[title] = watchedFigure{value, value * tolerance}
 		}
 	}
 	for _, route := range pathRoutes {
@@ -43,12 +50,12 @@ func (r results) costFactors() map[string]costFactor {
 	return all
 }
 
-// checkRegressions returns an error that lists the ratios which are clearly worse than the published ones.
+// checkRegressions returns an error that lists the figures which are clearly worse than the published ones.
 func (r results) checkRegressions(published results) error {
 	var worse []error
-	before, now := published.costFactors(), r.costFactors()
+	before, now := published.watchedFigures(), r.watchedFigures()
 	for _, title := range slices.Sorted(maps.Keys(now)) {
-		if old, isPublished := before[title]; isPublished && now[title].value > old.value*old.tolerance {
+		if old, isPublished := before[title]; isPublished && now[title].value > old.limit {
 			worse = append(worse, fmt.Errorf("regression: %s is %.2f, and was %.2f", title, now[title].value, old.value))
 		}
 	}

@@ -11,7 +11,7 @@ import (
 func TestRegressions(t *testing.T) {
 	published, err := loadResults(fromRoot(resultsDir))
 	must.Succeed(t, err)
-	must.Succeed(t, published.checkHeadlines(""))
+	must.Succeed(t, published.checkGuarantees())
 	must.Succeed(t, results{}.checkRegressions(published))
 	must.Succeed(t, published.checkRegressions(results{}))
 	for _, c := range []struct {

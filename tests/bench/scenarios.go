@@ -21,7 +21,7 @@ const idleCluster = "idle"
 // scenario is a fault that is injected into each system. It is a row of the page.
 type scenario struct {
 	name, title string
-	// headline means that the README advertises the result. A missed goal then fails the benchmark.
+	// headline means that the README advertises the result. A regression beyond its goal then fails the benchmark.
 	headline bool
 	// goal is the limit for pgha's median gap; 0 means no noticeable gap.
 	goal time.Duration
