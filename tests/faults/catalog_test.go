@@ -229,12 +229,18 @@ func (r *trial) suspend(host string, match func(lab.Proc) bool) func() {
 func (r *trial) holdInCrashRecovery(host string) func() {
 	// The title of a session that logs in also ends with "startup".
 	isStartupProcess := hasTitle(": startup")
-	for stopped := 0; stopped == 0; { // replay may finish before it can be suspended
+	isHeld := func(p lab.Proc) bool { return isStartupProcess(p) && p.State == 'T' }
+	for held := false; !held; { // replay may finish before the signal arrives
 		r.signal(host, hasTitle("walwriter"), syscall.SIGKILL)
-		for deadline := time.Now().Add(5 * time.Second); stopped == 0 && time.Now().Before(deadline); {
-			var err error
-			stopped, err = r.Host(host).SignalAll(isStartupProcess, syscall.SIGSTOP)
+		for deadline := time.Now().Add(5 * time.Second); !held && time.Now().Before(deadline); {
+			signaled, err := r.Host(host).SignalAll(isStartupProcess, syscall.SIGSTOP)
 			r.must(err)
+			if signaled == 0 {
+				continue
+			}
+			procs, err := r.Host(host).Processes()
+			r.must(err)
+			held = slices.ContainsFunc(procs, isHeld)
 		}
 	}
 	return func() {
