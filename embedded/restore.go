@@ -70,6 +70,12 @@ func HoldsMember(cfg Config) bool {
 	return err == nil
 }
 
+// MayHoldMember is [HoldsMember] for a caller that would delete the directory: an unreadable one counts too.
+func MayHoldMember(cfg Config) bool {
+	_, err := os.Lstat(cfg.identityPath())
+	return !errors.Is(err, os.ErrNotExist)
+}
+
 // Exchange atomically replaces the data directory dir with fresh, then moves the old data to aside. dir always holds either the
 // old or the new data in full. No member may run on either. aside must be absent and on the same file system. After an error the
 // swap may have happened; the old data is then at fresh or aside.

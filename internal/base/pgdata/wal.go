@@ -3,6 +3,7 @@ package pgdata
 import (
 	"fmt"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,7 +19,7 @@ const TimelinePlaceholder = "# the number of this timeline is taken\n"
 // WALPageSize is PostgreSQL's wal_block_size.
 const WALPageSize = 8192
 
-// walReadTime limits the verification of records, because the plan of a recovery has one minute for two checks. Afterwards a check
+// walReadTime limits how long [CheckRecoverable] verifies records; a start of PostgreSQL finds what it has missed. Afterwards it
 // reads only the last two segments, and requires the others to have their full size.
 const walReadTime = 10 * time.Second
 
@@ -59,9 +60,9 @@ func checkRecoverable(dir string, points recoveryPoints, deadline time.Time) err
 }
 
 // WALReaches reports whether recovery of a data directory gets to a position: it is in the directory's timeline history, and the WAL
-// has no gap between the redo position and it. PostgreSQL need not run. The call can take more than ten seconds.
+// has no gap between the redo position and it. PostgreSQL need not run. It reads every record, however long that takes.
 func WALReaches(dir string, timeline int, lsn uint64) bool {
-	return checkReaches(dir, timeline, lsn, time.Now().Add(walReadTime)) == nil
+	return checkReaches(dir, timeline, lsn, time.Now().Add(math.MaxInt64)) == nil
 }
 
 // SegmentsReach is a quick [WALReaches] for periodic reports. It finds missing and truncated segments, but reads only the last two.

@@ -150,5 +150,5 @@ func CheckLost(ctx context.Context, members []cluster.Member) (warnings []string
 		return nil, fmt.Errorf("%s: a witness has no data, but its vote would let a returning data node become a second primary. "+
 			"Stop pgha on the witness (systemctl disable --now pgha), then repeat this command", strings.Join(reachable, "; "))
 	}
-	return warnings, nil
+	return warnings, context.Cause(ctx) // to an interrupted probe, every member seems lost
 }

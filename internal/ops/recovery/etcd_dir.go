@@ -53,8 +53,11 @@ func exchangeEtcdDir(fresh, dir, aside string) error {
 // setEtcdAside makes the stopped member start empty. It can be repeated.
 func (r *Recovery) setEtcdAside() error {
 	member, aside := filepath.Join(r.Paths.Etcd(), "member"), r.replacedEtcdDir()
-	if _, err := os.Lstat(member); errors.Is(err, fs.ErrNotExist) {
+	switch _, err := os.Lstat(member); {
+	case errors.Is(err, fs.ErrNotExist):
 		return nil
+	case err != nil: // aside may be the only copy
+		return err
 	}
 	return errors.Join(os.RemoveAll(aside), os.Mkdir(aside, 0o700), os.Rename(member, filepath.Join(aside, "member")),
 		fsx.SyncDir(r.Paths.Etcd()))

@@ -202,7 +202,7 @@ func (r *Recovery) replaceEtcd(
 	cfg := r.host.EtcdConfig()
 	old := cfg
 	cfg.DataDir = newDir
-	if embedded.HoldsMember(cfg) {
+	if embedded.MayHoldMember(cfg) {
 		// An earlier attempt may have been interrupted right after the swap. This is then the only copy of the old etcd.
 		run.Report("an earlier attempt was interrupted; its files are kept as %s", oldDir+"-before")
 		if err := os.Rename(newDir, oldDir+"-before"); err != nil {

@@ -1,12 +1,25 @@
 package recovery
 
 import (
+	"context"
+	"errors"
 	"net"
 	"strings"
 	"testing"
 
 	"pgha/internal/model/cluster"
 )
+
+func TestInterruptedProbeFindsNobodyLost(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := CheckLost(ctx, nil); !errors.Is(err, context.Canceled) {
+		t.Errorf("before a disaster recovery: %v", err)
+	}
+	if err := newRepositoryRig(t).checkStillLost(ctx, nil); !errors.Is(err, context.Canceled) {
+		t.Errorf("after a replay: %v", err)
+	}
+}
 
 func TestCheckLost(t *testing.T) {
 	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")

@@ -18,13 +18,13 @@ import (
 
 	"pgha/api"
 	"pgha/embedded"
+	"pgha/internal/base/pgdata"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
 	"pgha/internal/pg/patroni"
-	"pgha/internal/pg/pgbackrest"
 )
 
 // probeTimeout limits a connection attempt to another member.
@@ -39,16 +39,19 @@ type recoverObservation struct {
 	diskRolledBack  bool     // is the cause of outOfService
 	replaced        bool     // a later generation is the cause of outOfService
 	quorum          bool
-	reachable       []string // other members in service whose ports answer, with the port
-	etcdProblem     string   // why the local etcd is unreadable, or ""
-	databaseProblem string   // why the local database is unusable, or ""
-	commits         node.CommitCoverage
-	snapshot        *api.SnapshotInfo // nil: recover from this node's own etcd
-	inSnapshot      bool              // the snapshot lists this node as a member
-	newer           *api.SnapshotInfo // the newest local snapshot, if newer
+	reachable       []string            // other members in service whose ports answer, with the port
+	etcdProblem     string              // why the local etcd is unreadable, or ""
+	databaseProblem string              // why the local database is unusable, or ""
+	commits         node.CommitCoverage // by the node's own records; see [recoverObservation.coverage]
+	snapshot        *api.SnapshotInfo   // nil: recover from this node's own etcd
+	inSnapshot      bool                // the snapshot lists this node as a member
+	newer           *api.SnapshotInfo   // the newest local snapshot, if newer
 	repository      repositoryView
 	req             api.RecoverRequest
 }
+
+// coverage is the verdict that the plan shows, and that decides whether the operator must accept a loss.
+func (o recoverObservation) coverage() node.CommitCoverage { return o.repository.correct(o.commits) }
 
 // decideRecover returns the reason to refuse a recovery on this node, or "". It never infers from silence that a member is lost;
 // the operator declares that.
@@ -84,10 +87,14 @@ func decideRecover(o recoverObservation) string {
 	case r != nil && o.newer != nil && !o.req.Older:
 		return fmt.Sprintf("there is a newer snapshot, %s of %s: restore that, or add --older",
 			o.newer.File, o.newer.At.Local().Format(time.DateTime))
-	case !o.commits.Complete && !acceptsLoss:
-		return o.commits.Text + ". To continue anyway and accept the loss of commits: --allow-data-loss"
 	}
-	return decideRepository(o.repository, o.req.Repository, acceptsLoss)
+	if refusal := decideRepository(o.repository, o.req.Repository); refusal != "" {
+		return refusal
+	}
+	if commits := o.coverage(); !commits.Complete && !acceptsLoss {
+		return commits.Text + ". To continue anyway and accept the loss of commits: --allow-data-loss"
+	}
+	return ""
 }
 
 // planHandler serves the recovery plan.
@@ -168,7 +175,7 @@ func (r *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 	o.reachable, p.Warnings = r.probeInService(ctx, b.lost)
 	p.Lost = append(p.Lost, node.MemberNames(b.lost)...)
 	r.planData(ctx, &o, &b)
-	commits := o.repository.correct(o.commits)
+	commits := o.coverage()
 	p.Generation, p.Complete, p.Holds = r.nextGeneration(o.snapshot, o.repository), commits.Complete, commits.Text
 	p.Repository, p.Detached = o.repository.describe(req.Repository, time.Now()), req.Detach
 	if b.lacksData {
@@ -178,7 +185,7 @@ func (r *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 		p.Warnings = append(p.Warnings, "in strict mode, writes wait until a second data node has joined")
 	}
 	p.Refusal = decideRecover(o)
-	return p, b, nil
+	return p, b, context.Cause(ctx) // to an interrupted check, every member seems lost
 }
 
 // planData adds the repository to o, and what it means for this node's data to b.
@@ -187,10 +194,11 @@ func (r *Recovery) planData(ctx context.Context, o *recoverObservation, b *sourc
 	switch {
 	case o.witness || len(o.reachable) > 0: // refused anyway
 	case b.detached:
-		b.repository, b.data = repositoryView{end: r.findWALEnd(ctx)}, dataStep{fork: true}
+		end, _ := pgdata.FindWALEnd(ctx, r.Config.Postgres.DataDir) // databaseProblem names the cause
+		b.repository, b.data = repositoryView{end: end}, dataStep{fork: true}
 	case b.lacksData:
 		b.repository = r.readRepository(ctx)
-		b.repository.newer = pgbackrest.Continuation{} // a restore will bring them
+		b.repository.comparison = comparison{} // a restore will bring the newer commits
 	default:
 		b.repository = r.readRepository(ctx)
 		b.data = decideDataStep(b.repository, o.req.Repository)
@@ -218,7 +226,7 @@ func (r *Recovery) checkStillLost(ctx context.Context, members []cluster.Member)
 	if reachable, _ := r.probeInService(ctx, members); len(reachable) > 0 {
 		return cluster.Errorf(cluster.CodeConflict, "%s", reachableText(reachable))
 	}
-	return nil
+	return context.Cause(ctx)
 }
 
 func reachableText(reachable []string) string {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -47,19 +46,22 @@ func (r *Recovery) readRepository(ctx context.Context) repositoryView {
 	}
 	readCtx, cancel := stall.WithLimit(ctx, readStallLimit)
 	defer cancel()
-	err := r.readArchive(readCtx, &v)
-	v.end = r.findWALEnd(ctx) // after the listing, because a primary that is shutting down still archives
-	if err != nil {
-		v.problem = err.Error()
-		return v
+	readErr := r.readArchive(readCtx, &v)
+	// After the listing, because a primary that is shutting down still archives.
+	end, walErr := pgdata.FindWALEnd(ctx, r.Config.Postgres.DataDir)
+	v.end = end
+	switch {
+	case readErr != nil:
+		v.problem = readErr.Error()
+	case v.isWriter, v.archive == "":
+	case walErr != nil:
+		v.skipped = "this node's WAL cannot be read: " + walErr.Error()
+	case !strings.HasPrefix(v.archive, fmt.Sprint(r.Config.PGMajor(), "-")):
+		v.skipped = "its last backup is of another major version of PostgreSQL"
+	default:
+		v.comparison = r.compareWAL(ctx, v)
 	}
-	r.compareWAL(ctx, &v)
 	return v
-}
-
-func (r *Recovery) findWALEnd(ctx context.Context) pgdata.WALEnd {
-	end, _ := pgdata.FindWALEnd(ctx, r.Config.Postgres.DataDir) // databaseProblem names the cause
-	return end
 }
 
 func (r *Recovery) readArchive(ctx context.Context, v *repositoryView) error {
@@ -93,34 +95,34 @@ func (r *Recovery) readArchive(ctx context.Context, v *repositoryView) error {
 	return err
 }
 
-// compareWAL sets v.newer.
-func (r *Recovery) compareWAL(ctx context.Context, v *repositoryView) {
-	if v.isWriter || v.end.LSN == 0 || !strings.HasPrefix(v.archive, fmt.Sprint(r.Config.PGMajor(), "-")) {
-		return
-	}
-	v.newer = v.listed.ContinuationOf(uint32(v.end.Timeline), v.end.LSN, v.highestOwnTimeline(), v.end.SegmentSize)
-	if v.newer.Files == 0 {
-		return
+var errNotArchived = errors.New("the archive lacks the file")
+
+// compareWAL finds the archived WAL after the end of this node's.
+func (r *Recovery) compareWAL(ctx context.Context, v repositoryView) comparison {
+	c := comparison{newer: v.listed.ContinuationOf(uint32(v.end.Timeline), v.end.LSN, v.highestOwnTimeline(), v.end.SegmentSize)}
+	if c.newer.Files == 0 {
+		return c
 	}
 	// Equal names do not prove equal WAL: PostgreSQL may have run on the reverted disk.
-	path := v.listed.PathTo(v.newer.Timeline)
+	path := v.listed.PathTo(c.newer.Timeline)
 	continues, err := v.end.IsIn(func(number uint64) (*os.File, error) {
 		segment := path.Segment(number, v.end.SegmentSize)
 		if _, found := v.listed.Segments[segment]; !found {
-			return nil, fs.ErrNotExist
+			return nil, errNotArchived
 		}
 		return v.store.OpenArchived(ctx, v.repo, segment, r.Paths.BackupRun())
 	})
-	if err != nil {
-		r.Log.Warn("cannot compare this node's WAL with the archive", "err", err)
+	if err != nil && !errors.Is(err, errNotArchived) {
+		c.fetchProblem = err.Error()
 	}
 	if !continues {
-		v.newer.Files, v.newer.Broken = 0, true
+		c.newer.Files, c.newer.Broken = 0, true
 	}
+	return c
 }
 
-// claimRepository refuses while another node writes to the repository. It returns [selffence.Generation.TookOver].
-// detach tells the operator how to get a detached copy.
+// claimRepository refuses while another node writes to the repository, or if the watch for one fails. It returns
+// [selffence.Generation.TookOver]. detach tells the operator how to get a detached copy.
 func (r *Recovery) claimRepository(ctx context.Context, run *ops.Run, v repositoryView, choice api.RepositoryChoice, detach string,
 ) (bool, error) {
 	if !v.needsWatch(choice) {
@@ -137,8 +139,8 @@ func (r *Recovery) claimRepository(ctx context.Context, run *ops.Run, v reposito
 		return false, cluster.Errorf(cluster.CodeConflict, "%s. The cluster still runs elsewhere. If this host is a test copy, %s. "+
 			"To stop that cluster and lose its further commits, add --take-over", err, detach)
 	case err != nil && ctx.Err() == nil:
-		run.Report("continuing without the backup repository: %s", err)
-		return choice.Overrule, nil
+		return false, cluster.Errorf(cluster.CodeUnavailable, "whether another node still writes to the backup repository could not "+
+			"be checked (%s), so nothing was changed: repeat the command. To skip the check, and stop such a node, add --take-over", err)
 	}
 	return decideTookOver(choice, time.Since(v.listed.LastWrite())), context.Cause(ctx)
 }

@@ -27,12 +27,29 @@ type repositoryView struct {
 	archive  string // of the last backup, or ""
 	listed   pgbackrest.Archive
 	listedAt time.Time
-	newer    pgbackrest.Continuation
 	later    selffence.Generation // has replaced this node's generation, or zero
+	comparison
+}
+
+// comparison is how the archive continues this node's WAL.
+type comparison struct {
+	newer pgbackrest.Continuation
+	// skipped says why the two could not be compared at all, or is "".
+	skipped string
+	// fetchProblem says why the file that would show whether this node can replay newer is unreadable, or is "".
+	fetchProblem string
 }
 
 func (v repositoryView) isRestorable() bool { return v.problem == "" && v.archive != "" }
 func (v repositoryView) isAhead() bool      { return v.newer.Timeline != 0 }
+
+// uncheckedReason says why the repository may have newer commits that nobody has seen, or returns "".
+func (v repositoryView) uncheckedReason() string {
+	if v.external && v.archive == "" {
+		return cmp.Or(v.problem, "it shows no backup")
+	}
+	return cmp.Or(v.problem, v.skipped)
+}
 
 func (v repositoryView) needsWatch(choice api.RepositoryChoice) bool {
 	return v.external && v.isRestorable() && !v.isWriter && !choice.TakeOver
@@ -53,14 +70,16 @@ func (v repositoryView) highestOwnTimeline() uint32 {
 	return highest
 }
 
-// decideRepository returns the reason why the repository forbids a new generation, or "".
-func decideRepository(v repositoryView, choice api.RepositoryChoice, allowLoss bool) string {
+// decideRepository returns the reason why the repository forbids a new generation, or "". Accepting the loss of unarchived
+// commits lifts neither refusal, because these commits still exist.
+func decideRepository(v repositoryView, choice api.RepositoryChoice) string {
 	switch {
 	case v.later.Number != 0 && !choice.Overrule:
 		return fmt.Sprintf("the backup repository has the later %s. To replace it and lose its commits: --overrule. "+
 			"To keep them, or to test a copy, see pgha help vm-backups", v.laterText())
-	case v.newer.Broken && !allowLoss && !choice.NoReplay:
-		return v.brokenText() + ". To continue without them: --allow-data-loss"
+	case v.fetchProblem != "" && !choice.NoReplay:
+		return fmt.Sprintf("%s. Repeat the command when the repository is readable. "+
+			"To give up its commits until %s: --allow-data-loss --no-replay", v.brokenText(), formatTime(v.newer.Until))
 	}
 	return ""
 }
@@ -90,12 +109,21 @@ func decideDataStep(v repositoryView, choice api.RepositoryChoice) dataStep {
 	return s
 }
 
-// correct withdraws the claim that a node has every commit if the archive shows that the cluster went on without it.
+// correct withdraws the claim that a node has every commit if the archive shows that the cluster went on without it, or
+// cannot rule that out. Status, the plans and the guards all use its result.
 func (v repositoryView) correct(commits node.CommitCoverage) node.CommitCoverage {
-	if v.isAhead() {
-		commits.Complete = false
+	switch unchecked := v.uncheckedReason(); {
+	case v.isAhead():
 		commits.Text += "; the archive has newer commits, until " + formatTime(v.newer.Until)
+		if v.newer.Broken {
+			commits.Text += ", and " + v.brokenText()
+		}
+	case commits.Complete && unchecked != "" && !v.isWriter:
+		commits.Text += "; the backup repository could not be checked for newer commits" + api.Paren(unchecked)
+	default:
+		return commits
 	}
+	commits.Complete = false
 	return commits
 }
 
@@ -118,10 +146,13 @@ func (v repositoryView) describe(choice api.RepositoryChoice, now time.Time) (li
 	if v.isAhead() {
 		add("Subscriptions are disabled, because their publishers may be ahead.")
 	}
+	if v.skipped != "" {
+		add("Archive: any newer commits there are not replayed, because %s.", v.skipped)
+	}
 	switch {
-	case v.problem != "" || v.external && v.archive == "":
+	case v.skipped == "" && v.uncheckedReason() != "":
 		add("Repository: %s. Any newer commits there are not replayed, and a cluster that still runs goes unnoticed. "+
-			"Do not continue on a test copy: pgha help vm-backups.", cmp.Or(v.problem, "it shows no backup"))
+			"Do not continue on a test copy: pgha help vm-backups.", v.uncheckedReason())
 	case v.needsWatch(choice) && now.Sub(v.listed.LastWrite()) < pgbackrest.IdleTimeout:
 		add("Repository: its last write was at %s. pgha watches it for up to two minutes, and refuses if another node still writes. "+
 			"To skip that: --take-over.", formatTime(v.listed.LastWrite()))
@@ -137,8 +168,10 @@ func (v repositoryView) laterText() string {
 }
 
 func (v repositoryView) brokenText() string {
-	return fmt.Sprintf("this node cannot replay the archived commits until %s, because its data has diverged or WAL is missing or unreadable",
-		formatTime(v.newer.Until))
+	if v.fetchProblem != "" {
+		return "whether this node can replay the archived commits could not be checked" + api.Paren(v.fetchProblem)
+	}
+	return "this node cannot replay the archived commits, because its data has diverged or WAL is missing"
 }
 
 func formatTime(t time.Time) string { return t.Local().Format(time.DateTime) }

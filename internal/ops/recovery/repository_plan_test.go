@@ -6,42 +6,60 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/node"
 	"pgha/internal/node/selffence"
 	"pgha/internal/pg/pgbackrest"
 )
 
 func TestRepositoryDecisions(t *testing.T) {
-	ahead, diverged := pgbackrest.Continuation{Timeline: 1, Files: 2}, pgbackrest.Continuation{Timeline: 2, Broken: true}
+	ahead := comparison{newer: pgbackrest.Continuation{Timeline: 1, Files: 2}}
+	diverged := comparison{newer: pgbackrest.Continuation{Timeline: 2, Broken: true}}
+	unfetched := comparison{newer: diverged.newer, fetchProblem: "no answer"}
 	later, leaves := selffence.Generation{Number: 2}, dataStep{fork: true, leavesArchive: true}
 	for name, tc := range map[string]struct {
 		view          repositoryView
 		choice        api.RepositoryChoice
-		allowLoss     bool
-		refusal, plan string
+		needsFlag     bool
+		refusal, plan string // with the flag
 		step          dataStep
 	}{
-		"the node is current":  {},
-		"the archive is ahead": {view: repositoryView{newer: ahead}, plan: "are replayed", step: dataStep{fork: true, replay: true}},
-		"its commits are declined": {view: repositoryView{newer: ahead}, choice: api.RepositoryChoice{NoReplay: true},
-			plan: "are lost", step: leaves},
-		"diverged":               {view: repositoryView{newer: diverged}, refusal: "--allow-data-loss"},
-		"diverged, and accepted": {view: repositoryView{newer: diverged}, allowLoss: true, plan: "cannot replay", step: leaves},
-		"a later generation": {view: repositoryView{later: later}, allowLoss: true, choice: api.RepositoryChoice{TakeOver: true},
+		"the node is current": {},
+		"the archive is ahead": {view: repositoryView{comparison: ahead}, needsFlag: true,
+			plan: "are replayed", step: dataStep{fork: true, replay: true}},
+		"its commits are declined": {view: repositoryView{comparison: ahead}, choice: api.RepositoryChoice{NoReplay: true},
+			needsFlag: true, plan: "are lost", step: leaves},
+		"diverged":           {view: repositoryView{comparison: diverged}, needsFlag: true, plan: "cannot replay", step: leaves},
+		"a file is not read": {view: repositoryView{comparison: unfetched}, refusal: "--no-replay"},
+		"a file is not read, and its commits are declined": {view: repositoryView{comparison: unfetched},
+			choice: api.RepositoryChoice{NoReplay: true}, needsFlag: true, plan: "could not be checked (no answer)", step: leaves},
+		"not compared": {view: repositoryView{comparison: comparison{skipped: "of a fault"}}, needsFlag: true, plan: "because of a fault"},
+		"a later generation": {view: repositoryView{later: later}, choice: api.RepositoryChoice{TakeOver: true},
 			refusal: "--overrule"},
 		"it is overruled": {view: repositoryView{later: later}, choice: api.RepositoryChoice{Overrule: true},
 			plan: "All its commits are lost", step: dataStep{leavesArchive: true}},
-		"unreachable after a boot":      {view: repositoryView{problem: "no answer"}, plan: "no answer", step: leaves},
-		"unreachable on a running node": {view: repositoryView{problem: "no answer", isRunning: true}, plan: "no answer"},
+		"unreachable after a boot":      {view: repositoryView{problem: "no answer"}, needsFlag: true, plan: "no answer", step: leaves},
+		"unreachable on a running node": {view: repositoryView{problem: "no answer", isRunning: true}, needsFlag: true, plan: "no answer"},
+		"unreachable on the primary":    {view: repositoryView{problem: "no answer", isRunning: true, isWriter: true}, plan: "no answer"},
 		"a recent write":                {view: repositoryView{listed: pgbackrest.Archive{Alive: time.Unix(1000, 0)}}, plan: "watches it"},
 	} {
 		v := tc.view
 		v.external, v.archive, v.end.LSN = true, "17-1", 1
-		refusal := decideRepository(v, tc.choice, tc.allowLoss)
+		o := recoverObservation{commits: node.CommitCoverage{Complete: true}, repository: v}
+		o.req.Repository = tc.choice
+		withoutFlag := decideRecover(o)
+		o.req.AllowDataLoss = true
+		refusal := decideRecover(o)
 		if (refusal == "") != (tc.refusal == "") || !strings.Contains(refusal, tc.refusal) {
 			t.Errorf("%s: the refusal is %q", name, refusal)
 		}
+		if refusal != "" {
+			continue
+		}
+		if strings.Contains(withoutFlag, "--allow-data-loss") != tc.needsFlag || o.coverage().Complete == tc.needsFlag {
+			t.Errorf("%s: the plan says %+v, and the guard %q", name, o.coverage(), withoutFlag)
+		}
 		plan, step := strings.Join(v.describe(tc.choice, time.Unix(1010, 0)), " "), decideDataStep(v, tc.choice)
-		if refusal == "" && (step != tc.step || (plan == "") != (tc.plan == "") || !strings.Contains(plan, tc.plan)) {
+		if step != tc.step || (plan == "") != (tc.plan == "") || !strings.Contains(plan, tc.plan) {
 			t.Errorf("%s: got %+v and %q", name, step, plan)
 		}
 	}

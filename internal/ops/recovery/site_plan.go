@@ -32,17 +32,23 @@ type moveObservation struct {
 	alive           []string // the data nodes of from whose ports answer, with the port
 	lacks           uint64   // the amount of WAL that this node is known to lack
 	allowLoss       bool
-	commits         gate.Commits   // when this node last had a quorum
-	hasNewestData   bool           // the nodes of from answer, but lack commits that this node has
-	repository      repositoryView // read only for a forced move
+	commits         gate.Commits        // when this node last had a quorum
+	hasNewestData   bool                // the nodes of from answer, but lack commits that this node has
+	repository      repositoryView      // read only for a forced move
+	coverage        node.CommitCoverage // by this node's own records; read only for a forced move
 	choice          api.RepositoryChoice
 }
 
 // wasLastPrimary reports whether this node served when it lost the other site, as after an interrupted planned move.
 func (o moveObservation) wasLastPrimary() bool { return o.commits.Last == o.self.Name }
 
-// isLossless reports whether this node served last, and no node of another site could take over from it.
+// isLossless reports whether this node served last, and neither its WAL nor its repository casts doubt on its commits.
 func (o moveObservation) isLossless() bool {
+	return o.hadNoSuccessor() && o.repository.correct(o.coverage).Complete
+}
+
+// hadNoSuccessor reports whether this node served last, and no node of another site could take over from it.
+func (o moveObservation) hadNoSuccessor() bool {
 	inOtherSite := func(name string) bool { return o.world.SiteOf(name) != o.self.SiteName() }
 	return o.wasLastPrimary() && !o.commits.Async && !slices.ContainsFunc(slices.Concat(o.commits.Standbys, o.commits.AnyOf), inOtherSite)
 }
@@ -151,7 +157,7 @@ func decideForcedMove(o moveObservation) string {
 		return fmt.Sprintf("site %s does not answer. %s %s To continue and accept the loss: --allow-data-loss",
 			o.from, o.lossText(time.Now()), o.twoWritersText())
 	}
-	return decideRepository(o.repository, o.choice, o.allowLoss)
+	return decideRepository(o.repository, o.choice)
 }
 
 // findMemberWithoutGenerationRule returns a member whose version ignores nodes that it does not know, and believes the removals
@@ -167,9 +173,11 @@ func findMemberWithoutGenerationRule(members []cluster.Member) *cluster.Member {
 
 // lossText states which commits a forced move may lose.
 func (o moveObservation) lossText(now time.Time) string {
-	switch {
+	switch commits := o.repository.correct(o.coverage); {
 	case o.isLossless():
 		return fmt.Sprintf("%s was the last primary and has every acknowledged commit. No node of site %s could take over.", o.self.Name, o.from)
+	case o.wasLastPrimary() && !commits.Complete:
+		return fmt.Sprintf("%s was the last primary, but commits may be lost: %s.", o.self.Name, commits.Text)
 	case o.wasLastPrimary():
 		return fmt.Sprintf("%s was the primary and has every commit until it lost its quorum. If a node of site %s has taken over since, "+
 			"the commits of that node are lost.", o.self.Name, o.from)
@@ -234,10 +242,10 @@ func (r *Recovery) observeMove(ctx context.Context, req api.SiteMoveRequest) (o 
 		wg.Wait()
 		o.quorum, o.primary, o.reports[o.self.Name] = err == nil, l.Serving(), r.Report(ctx)
 		o.databaseProblem = r.databaseProblem()
-		if !o.isPlanned() && len(o.alive) == 0 {
-			o.repository = r.readRepository(ctx)
-		}
 		state, _ := r.readLocalState(ctx) // without etcd's keys, the saved state is the last known
+		if !o.isPlanned() && len(o.alive) == 0 {
+			o.repository, o.coverage = r.readRepository(ctx), r.coverage(state)
+		}
 		known := state.lastKnown
 		known.Position = max(known.Position, r.host.WALPosition())
 		o.lacks, o.commits = node.EvaluateCoverage(o.self.Name, known).Lacks, known.Commits()
@@ -246,7 +254,7 @@ func (r *Recovery) observeMove(ctx context.Context, req api.SiteMoveRequest) (o 
 			o.hasNewestData = best.Name == o.self.Name
 		}
 	}
-	return o, nil
+	return o, context.Cause(ctx) // to an interrupted check, the other site seems lost
 }
 
 func (r *Recovery) planMove(ctx context.Context, _ *node.Node, req api.SiteMoveRequest) (api.Plan, error) {

@@ -8,6 +8,8 @@ import (
 	"pgha/api"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/pg/pgbackrest"
 )
 
 func TestDecideMove(t *testing.T) {
@@ -17,6 +19,7 @@ func TestDecideMove(t *testing.T) {
 		change(&r)
 		o.reports[name] = r
 	}
+	servedLast := func(o *o) { o.allowLoss, o.commits = false, gate.Commits{Last: "r1", Standbys: []string{"r2"}} }
 	for _, c := range []struct {
 		name   string
 		lost   bool // the first site does not answer, and the operator accepts the loss
@@ -58,7 +61,20 @@ func TestDecideMove(t *testing.T) {
 			report(o, "r2", func(r *api.Report) { r.Etcd = api.EtcdReport{HasLeader: true, Learner: true} })
 		}, ""},
 		{"target of a move is lost", true, func(o *o) { o.quorum, o.world.Settings.Site = true, "west" }, ""},
-		{"the last primary", true, func(o *o) { o.allowLoss, o.commits = false, gate.Commits{Last: "r1", Standbys: []string{"r2"}} }, ""},
+		{"the last primary", true, servedLast, ""},
+		{"the last primary, behind its archive", true, func(o *o) {
+			servedLast(o)
+			o.repository.newer = pgbackrest.Continuation{Timeline: 2, Files: 1}
+		}, "the archive has newer commits"},
+		{"the last primary, without its repository", true, func(o *o) {
+			servedLast(o)
+			o.repository.problem = "no answer"
+		}, "could not be checked"},
+		{"the last primary, with lost WAL", true, func(o *o) {
+			servedLast(o)
+			o.coverage = node.CommitCoverage{Text: "its WAL ends early"}
+		}, "its WAL ends early"},
+		{"an archived file is unreadable", true, func(o *o) { o.repository.fetchProblem = "no answer" }, "--no-replay"},
 		{"the last primary, with a successor", true, func(o *o) {
 			o.allowLoss, o.commits = false, gate.Commits{Last: "r1", Standbys: []string{"n1"}}
 		}, "If a node of site main has taken over since"},
@@ -68,7 +84,7 @@ func TestDecideMove(t *testing.T) {
 		{"neighbour has more WAL", true, func(o *o) { report(o, "r2", func(r *api.Report) { r.Postgres.LSN++ }) }, "run the command there"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			obs := o{from: "main", reports: map[string]api.Report{}, allowLoss: c.lost}
+			obs := o{from: "main", reports: map[string]api.Report{}, allowLoss: c.lost, coverage: node.CommitCoverage{Complete: true}}
 			for _, m := range []cluster.Member{{Name: "n1"}, {Name: "n2"}, {Name: "witness"},
 				{Name: "r1", Site: "west"}, {Name: "r2", Site: "west"}} {
 				m.Role, m.Version = cluster.RoleData, api.Version
