@@ -36,43 +36,7 @@ type guard struct {
 }
 
 // guards has an entry for each addition that the released version rejects. The test prints the key.
-var guards = map[string]guard{
-	"local route POST /v1/recovery .detach":     {"main.runRecovery", "detachFlag"},
-	"local route POST /v1/recovery .repository": {"main.repositoryChoice", "take-over"},
-	"operation recover-quorum .detach":          {"main.runRecovery", "detachFlag"},
-	"operation recover-quorum .repository":      {"main.repositoryChoice", "take-over"},
-	"operation snapshot-restore .detach":        {"main.runRecovery", "detachFlag"},
-	"operation snapshot-restore .repository":    {"main.repositoryChoice", "take-over"},
-	"operation site-move .repository":           {"main.repositoryChoice", "take-over"},
-
-	"operation restore .offline":  {"main.restoreCommand", "offline"},
-	"operation db-create .locale": {"main.dbCommand", "locale"},
-	"operation db-drop .locale":   {"main.dbCommand", "locale"},
-
-	"task make-backup .routine":   {"node.IsRoutineOn", "Version"},
-	"task check-restore .routine": {"node.IsRoutineOn", "Version"},
-	"task scan-data .pass":        {"integrity.exclusionReason", "Version"},
-	"task scan-data .share":       {"integrity.exclusionReason", "Version"},
-	"task scan-data .spread":      {"integrity.exclusionReason", "Version"},
-
-	"task compare-data":     {"integrity.exclusionReason", "Version"},
-	"task read-small-files": {"integrity.exclusionReason", "Version"},
-	"task has-checksums":    {"integrity.isOlderVersion", "CodeBadRequest"},
-	"task find-truncated":   {"integrity.exclusionReason", "Version"},
-	"task find-truncations": {"integrity.isOlderVersion", "CodeBadRequest"},
-	"task clear-map":        {"rolling.evaluate", "RequireOneVersion"},
-
-	"task list-claims":    {"backup.presumeClaims", "CodeBadRequest"},
-	"task find-obstacles": {"node.RequireReady", "Err"},
-	"task give-up-claim":  {"backup.withoutRead", "presumed"},
-	"task read-operation": {"ops.readOn", "CodeBadRequest"},
-	"task stop-operation": {"ops.lock", "ID"},
-
-	"task look-at-past .to.archive_end":    {"restore.DecideRescue", "mayHaveUsableData"},
-	"task look-at-restore .to.archive_end": {"restore.DecideRescue", "mayHaveUsableData"},
-	"task prepare-restore .to.archive_end": {"restore.DecideRescue", "mayHaveUsableData"},
-	"task show-past .archive_end":          {"restore.DecideRescue", "mayHaveUsableData"},
-}
+var guards = map[string]guard{}
 
 func TestReleaseAcceptsRequests(t *testing.T) {
 	if *releaseCommit != "" {

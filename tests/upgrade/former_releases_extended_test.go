@@ -3,6 +3,7 @@
 package upgrade
 
 import (
+	"strings"
 	"testing"
 
 	"pgha/api"
@@ -19,6 +20,8 @@ var (
 	thirdRelease = release{"6448e0e6", "v0.2.0-1855-g6448e0e6", "pgha/api.Version"}
 	// fourthRelease had no findings, and its pooler needed a schema in each database.
 	fourthRelease = release{"d7175009", "v0.4.0-2069-gd7175009", "pgha/api.Version"}
+	// fifthRelease kept no records of operations, which ended with their command.
+	fifthRelease = release{"1d38600a", "v0.5.0-2344-g1d38600a", "pgha/api.Version"}
 )
 
 func TestSeamlessUpgradeFromFirstRelease(t *testing.T) {
@@ -58,6 +61,36 @@ func TestSeamlessUpgradeFromFourthRelease(t *testing.T) {
 	floating := u.openFloatingSession(t)
 	bypass := u.openBypassedSession(t)
 	u.upgradeSeamlessly(t, stored, remote, floating, bypass, notifications, extension, audit, backups, findings)
+}
+
+func TestSeamlessUpgradeFromFifthRelease(t *testing.T) {
+	u := newReleasedCluster(t, fifthRelease, clustertest.TolerantProfile, "--floating="+floatingAddress)
+	remote := u.addRemoteNode(t, fifthRelease)
+	stored := u.populateState(t)
+	notifications := u.addNotifyTarget(t)
+	extension := u.addExtension(t, stored)
+	audit := u.enableAudit(t, stored)
+	backups := u.addBackups(t)
+	findings := u.addAcknowledgedFindings(t)
+	floating := u.openFloatingSession(t)
+	bypass := u.openBypassedSession(t)
+	operations := u.mixUnrecordedOperations(fifthRelease)
+	u.upgradeSeamlessly(t, stored, remote, floating, bypass, notifications, extension, audit, backups, findings, operations)
+}
+
+// mixUnrecordedOperations is mixOperations for a release that keeps no records of operations. The death of its command must still
+// cancel the operation.
+func (u *upgradeSuite) mixUnrecordedOperations(r release) feature {
+	return feature{whileMixed: func(t *testing.T, old, upgraded string) {
+		released := u.binaryPath(r.version)
+		u.createUsersAcrossVersions(t, released, old, upgraded)
+		_, err := u.Host(old).Run(timeoutContext(t, waitTimeout), bin, "operation")
+		if err == nil || !strings.Contains(err.Error(), "older version") {
+			t.Errorf("pgha operation against the released daemon: %v", err)
+		}
+		u.killCommandOfSideRestore(t, released, upgraded)
+		u.awaitCanceledSideRestore(t, upgraded)
+	}}
 }
 
 // addFindings leaves faults of the application that only the new version reports. They must not hold up the upgrade, the join or the

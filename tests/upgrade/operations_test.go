@@ -16,19 +16,24 @@ import (
 	"pgha/tests/wait"
 )
 
-// mixOperations runs each version's commands against the other's daemon. It needs backups, and a release that keeps no records of
-// operations.
+// mixOperations runs each version's commands against the other's daemon. The released daemon must see and cancel an operation of the
+// upgraded one. It needs backups.
 func (u *upgradeSuite) mixOperations(r release) feature {
 	return feature{whileMixed: func(t *testing.T, old, upgraded string) {
 		released := u.binaryPath(r.version)
-		u.createUserWith(t, bin, old, "by_new_command")
-		u.createUserWith(t, released, upgraded, "by_released_command")
-		_, err := u.Host(old).Run(timeoutContext(t, waitTimeout), bin, "operation")
-		if err == nil || !strings.Contains(err.Error(), "older version") {
-			t.Errorf("pgha operation against the released daemon: %v", err)
-		}
-		u.checkKilledCommandCancels(t, released, upgraded)
+		u.createUsersAcrossVersions(t, released, old, upgraded)
+		u.killCommandOfSideRestore(t, released, upgraded)
+		id := u.awaitSideRestore(t, old, api.OperationRunning)
+		_, err := u.Host(old).Run(timeoutContext(t, waitTimeout), bin, "operation", "cancel", "--yes", id)
+		clustertest.Must(t, err)
+		u.awaitCanceledSideRestore(t, upgraded)
 	}}
+}
+
+func (u *upgradeSuite) createUsersAcrossVersions(t *testing.T, released, old, upgraded string) {
+	t.Helper()
+	u.createUserWith(t, bin, old, "by_new_command")
+	u.createUserWith(t, released, upgraded, "by_released_command")
 }
 
 func (u *upgradeSuite) createUserWith(t *testing.T, binary, host, user string) {
@@ -38,8 +43,8 @@ func (u *upgradeSuite) createUserWith(t *testing.T, binary, host, user string) {
 	u.Query(t, host, "DROP ROLE "+user) // fails unless the user exists
 }
 
-// checkKilledCommandCancels kills a released command during a restore on the replica, whose programs are suspended.
-func (u *upgradeSuite) checkKilledCommandCancels(t *testing.T, released, replica string) {
+// killCommandOfSideRestore kills a released command during a restore on the replica, whose programs are suspended.
+func (u *upgradeSuite) killCommandOfSideRestore(t *testing.T, released, replica string) {
 	t.Helper()
 	host := u.Host(replica)
 	command := host.Command(timeoutContext(t, 2*waitTimeout), released, "restore", "--to", "point:deleted", "--beside", "--yes")
@@ -53,6 +58,12 @@ func (u *upgradeSuite) checkKilledCommandCancels(t *testing.T, released, replica
 	u.awaitSideRestore(t, replica, api.OperationRunning)
 	clustertest.Must(t, host.Signal(command, syscall.SIGKILL))
 	_ = command.Wait() // it was killed
+}
+
+// awaitCanceledSideRestore also waits until the programs of that restore have ended.
+func (u *upgradeSuite) awaitCanceledSideRestore(t *testing.T, replica string) {
+	t.Helper()
+	host := u.Host(replica)
 	id := u.awaitSideRestore(t, replica, api.OperationCanceled)
 	_, err := host.SignalAll(worksOnSideInstance, syscall.SIGCONT)
 	clustertest.Must(t, err)

@@ -137,7 +137,8 @@ var (
 	transientPaths = regexp.MustCompile(`^status\.(to_do|conditions|gate|waiting|problems)` +
 		`|\.members.*\.(etcd_leader|waiting|problems|settings_pending)`)
 	// ignoredPaths matches measurements, progress and wording, which may both change and disappear.
-	ignoredPaths = regexp.MustCompile(`^status\.backups\.(restorable_to|looked|waiting|waiting_since|disk_lasts)$` +
+	ignoredPaths = regexp.MustCompile(`^status\.backups\.(restorable_to|looked|waiting|waiting_since|disk_lasts|reach\..*)$` +
+		`|^status\.(operations|next_steps)|^status\.members.*\.(claims|work\.|recovery\.|repository\.)` +
 		`|^status\.members.*\.(usage\.(disk_free|database_bytes|connections)|contact\.(gaps.*|problem)|recovery_point)$` +
 		`|^status\.members.*\.(unreplayed_bytes|replay_stalled_seconds|replays|unseen_databases|silent_databases.*)$` +
 		`|^status\.conditions.*\.(message|remedy|text)$|^notify list.*\.(delivered|queued|error)$`)

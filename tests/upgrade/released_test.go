@@ -8,7 +8,7 @@ import (
 	"pgha/tests/clustertest"
 )
 
-var latestRelease = release{"1d38600a", "v0.5.0-2344-g1d38600a", "pgha/api.Version"}
+var latestRelease = release{"8720704a", "v0.6.0-2582-g8720704a", "pgha/api.Version"}
 
 // TestReleased upgrades a cluster of the released version under writes. The released binary creates all of its state. One cluster
 // serves every assertion, because CPU time limits make test.
