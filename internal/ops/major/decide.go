@@ -13,6 +13,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
+	"pgha/internal/node/keep"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
@@ -193,9 +194,27 @@ func decideStep(state upgradeState, req api.MajorRequest) (step, error) {
 	return stepBegin, nil
 }
 
-// decideRollback refuses a rollback if a node could not clone the old data. lastPrimary also retains the new version's data,
-// unless discard is set. A node without facts is unreachable and clones when it returns.
-func decideRollback(state upgradeState, lastPrimary string, facts map[string]Facts, discard bool) error {
+// decideHolder returns the one node that keeps the writes since the upgrade in a rollback. It returns "" if every node must keep its
+// copy: a primary that does not serve or answer may have lost its own.
+func decideHolder(serving string, facts map[string]Facts) string {
+	if _, answers := facts[serving]; !answers {
+		return ""
+	}
+	return serving
+}
+
+// decideFinish refuses to delete the old data while that may be the only intact copy.
+func decideFinish(state upgradeState, serving string, data api.DataState) error {
+	if serving == "" {
+		return cluster.Errorf(cluster.CodeConflict, "the data of PostgreSQL %d is kept, because without a primary that of %d cannot be "+
+			"checked: follow pgha status, and then repeat the command", state.From, state.To)
+	}
+	return keep.Decide(keep.Facts{Occasion: keep.Cleanup, Node: state.RollbackNode, Primary: serving, PrimaryData: data}).Refusal()
+}
+
+// decideRollback refuses a rollback if a node could not clone the old data. The holder of [decideHolder] also retains the new version's
+// data, unless discard is set. A node without facts is unreachable and clones when it returns.
+func decideRollback(state upgradeState, holder string, facts map[string]Facts, discard bool) error {
 	size := facts[state.RollbackNode].RetainedSize
 	if size == 0 {
 		return cluster.Errorf(cluster.CodeConflict, "cannot roll back: %s no longer has intact data of PostgreSQL %d",
@@ -206,7 +225,7 @@ func decideRollback(state upgradeState, lastPrimary string, facts map[string]Fac
 	}
 	for _, name := range slices.Sorted(maps.Keys(facts)) {
 		f := facts[name]
-		retainsNew := name == lastPrimary && !discard
+		retainsNew := (name == holder || holder == "") && !discard
 		if !retainsNew { // its new-version copy is deleted first
 			f.Free += f.Size
 		}

@@ -41,7 +41,9 @@ func TestDecideRollback(t *testing.T) {
 			"n3": {Size: 5 * gb, Free: 5 * gb}}, false, "n3 lacks free space"},
 		{"a Patroni that would not start", "n1", map[string]Facts{"n2": {RetainedSize: 10 * gb, PatroniProblem: "it does not fit"}}, false,
 			"it does not fit"},
-		{"the primary is away", "n1", map[string]Facts{"n2": {RetainedSize: 10 * gb}}, false, ""},
+		{"the primary is away", "", map[string]Facts{"n2": {RetainedSize: 10 * gb}}, false, ""},
+		{"and another node has no room for its copy", "", map[string]Facts{"n2": {RetainedSize: 10 * gb}, "n3": {Size: 20 * gb}}, false,
+			"n3 lacks free space for the data of both"},
 		{"the data was removed", "n1", map[string]Facts{"n1": {Free: 12 * gb}, "n2": {}}, false,
 			"n2 no longer has intact data of PostgreSQL 15"},
 	} {

@@ -171,9 +171,12 @@ func (u *Upgrader) retireNewData(state upgradeState, data, old string) error {
 			return fmt.Errorf("remove the old data that was upgraded to PostgreSQL %d: %w", state.To, err)
 		}
 	}
+	holder := state.LastPrimary
+	if state.KeepAll && mayHaveRows(data) {
+		holder = u.n.Config.Name
+	}
 	verdict := keep.Decide(keep.Facts{
-		Occasion: keep.Revert, Node: u.n.Config.Name, Discard: state.Discard,
-		Primary: state.LastPrimary, PrimaryData: u.n.World().Data[state.LastPrimary],
+		Occasion: keep.Revert, Node: u.n.Config.Name, Discard: state.Discard, Primary: holder, PrimaryData: u.n.World().Data[holder],
 	})
 	switch _, err := os.Lstat(data); {
 	case errors.Is(err, fs.ErrNotExist):
@@ -191,6 +194,12 @@ func (u *Upgrader) retireNewData(state upgradeState, data, old string) error {
 		u.n.Event(api.EventRecovery, u.n.Config.Name, api.ActorPgha, "the data of PostgreSQL %d is kept in %s", state.To, to)
 	}
 	return err
+}
+
+// mayHaveRows is false only for a data directory that is known to be empty or an unfinished copy.
+func mayHaveRows(dir string) bool {
+	info, err := patroni.InspectDataDir(dir)
+	return err != nil || info.State != patroni.DataDirEmpty && info.Unfinished == ""
 }
 
 // isDisabledByUpgrade reports whether pg_upgrade has linked a data directory or was about to.

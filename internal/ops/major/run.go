@@ -1,7 +1,6 @@
 package major
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +14,6 @@ import (
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
-	"pgha/internal/node/keep"
 	"pgha/internal/ops"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/patroni"
@@ -35,6 +33,7 @@ type preflight struct {
 	from         int
 	leader       string
 	rollbackNode string
+	holder       string // see [decideHolder]
 	size         uint64
 	remote       []string // data nodes outside the active site
 	losses       []string // objects that are not migrated, with remedies
@@ -47,12 +46,10 @@ func (u *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o pr
 	}
 	o.step, err = decideStep(o.state, req)
 	if err == nil && o.step == stepRollback {
-		err = u.checkRollback(ctx, o.state, req.Discard)
+		o.holder, err = u.checkRollback(ctx, o.state, req.Discard)
 	}
 	if err == nil && o.step == stepFinish {
-		primary := cmp.Or(u.n.World().View.Leader, o.state.Node)
-		facts := keep.Facts{Occasion: keep.Cleanup, Node: o.state.RollbackNode, Primary: primary, PrimaryData: u.n.World().Data[primary]}
-		err = keep.Decide(facts).Refusal()
+		err = u.checkFinish(ctx, o.state)
 	}
 	if err != nil || o.step != stepBegin {
 		return o, err
@@ -95,29 +92,38 @@ func (u *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o pr
 	return o, err
 }
 
+func (u *Upgrader) checkFinish(ctx context.Context, state upgradeState) error {
+	l, err := u.n.StableLeadership(ctx)
+	if err != nil {
+		return err
+	}
+	return decideFinish(state, l.Serving(), u.n.World().Data[l.Serving()])
+}
+
 // checkRollback refuses a rollback that could not complete.
-func (u *Upgrader) checkRollback(ctx context.Context, state upgradeState, discard bool) error {
+func (u *Upgrader) checkRollback(ctx context.Context, state upgradeState, discard bool) (holder string, err error) {
 	if _, err := u.n.Member(state.RollbackNode); err != nil {
-		return cluster.Errorf(cluster.CodeConflict, "cannot roll back: %s, which had the data of PostgreSQL %d, is no longer a member",
+		return "", cluster.Errorf(cluster.CodeConflict, "cannot roll back: %s, which had the data of PostgreSQL %d, is no longer a member",
 			state.RollbackNode, state.From)
 	}
 	if u.n.World().IsRemote(state.RollbackNode) {
-		return cluster.Errorf(cluster.CodeConflict, "cannot roll back: %s, which has the data of PostgreSQL %d, is outside the active site: "+
-			"end the upgrade with pgha upgrade postgres --finish", state.RollbackNode, state.From)
+		return "", cluster.Errorf(cluster.CodeConflict, "cannot roll back: %s, which has the data of PostgreSQL %d, is outside the "+
+			"active site: end the upgrade with pgha upgrade postgres --finish", state.RollbackNode, state.From)
 	}
 	l, err := u.n.Leadership(ctx)
 	if err != nil {
-		return err
+		return "", err
 	}
 	facts := map[string]Facts{}
 	for name, a := range FactsTask.RunOnAll(ctx, u.n, Request{From: state.To, To: state.From}) {
 		if a.Err == nil {
 			facts[name] = a.Value
 		} else if name == state.RollbackNode {
-			return fmt.Errorf("%s, which has the data of PostgreSQL %d, is unreachable: start it first: %w", name, state.From, a.Err)
+			return "", fmt.Errorf("%s, which has the data of PostgreSQL %d, is unreachable: start it first: %w", name, state.From, a.Err)
 		}
 	}
-	return decideRollback(state, l.Record.Owner, facts, discard)
+	holder = decideHolder(l.Serving(), facts)
+	return holder, decideRollback(state, holder, facts, discard)
 }
 
 func (u *Upgrader) plan(ctx context.Context, _ *node.Node, req api.MajorRequest) (api.Plan, error) {
@@ -143,8 +149,12 @@ func (p preflight) describe(req api.MajorRequest) api.Plan {
 			Warning: fmt.Sprintf("you can no longer roll back to PostgreSQL %d afterwards", state.From),
 		}
 	case stepRollback, stepResumeRollback:
+		where := "the current primary"
+		if p.step == stepRollback && p.holder == "" || p.step == stepResumeRollback && state.KeepAll {
+			where = "each node that has them, because the primary's copy could not be checked"
+		}
 		warning := fmt.Sprintf("the cluster loses all writes made to PostgreSQL %d; "+
-			"they remain only in a directory set aside on the current primary", state.To)
+			"they remain only in a directory set aside on %s", state.To, where)
 		if state.Discard || req.Discard {
 			warning = fmt.Sprintf("all writes made to PostgreSQL %d are deleted", state.To)
 		}
@@ -453,6 +463,7 @@ func (u *Upgrader) rollBack(ctx context.Context, run *ops.Run, o preflight, disc
 	}
 	state := o.state
 	state.Phase, state.Discard = phasePrepareRollback, discard
+	state.KeepAll = o.holder == "" || o.holder != l.Serving()
 	if err := u.saveState(ctx, state, o.rev, nil); err != nil {
 		return err
 	}
@@ -480,6 +491,7 @@ func (u *Upgrader) switchToOldVersion(ctx context.Context, run *ops.Run, state u
 	run.NeedsNodes(state.RollbackNode)
 	run.IfAborted("PostgreSQL %d is stopping: resume with pgha upgrade postgres --back", state.To)
 	run.Report("stopping PostgreSQL %d", state.To)
+	keepAll := state.KeepAll
 	for name, a := range HaltTask.RunOnAll(ctx, u.n, node.None{}) {
 		// An unreachable node learns from the stored phase that it must not start.
 		if a.Err != nil && name == state.RollbackNode {
@@ -487,10 +499,13 @@ func (u *Upgrader) switchToOldVersion(ctx context.Context, run *ops.Run, state u
 		}
 		if a.Err != nil {
 			run.Report("%s: %v", name, a.Err) // its gate closes before another opens
+			keepAll = keepAll || name == state.LastPrimary
 		}
 	}
 	if err := u.switchSystemID(ctx, phaseRollbackHalt, state.NewID, state.OldID,
-		func(state *upgradeState) { state.Phase, state.Served = phaseRollbackStart, time.Time{} }); err != nil {
+		func(state *upgradeState) {
+			state.Phase, state.Served, state.KeepAll = phaseRollbackStart, time.Time{}, keepAll
+		}); err != nil {
 		return err
 	}
 	run.IfAborted("PostgreSQL %d starts automatically on %s: pgha status", state.From, state.RollbackNode)

@@ -62,6 +62,8 @@ type upgradeState struct {
 	RemovedSettings map[string]string `json:"lacks,omitempty"`
 	// LastPrimary is the primary at the start of the rollback.
 	LastPrimary string `json:"last,omitempty"`
+	// KeepAll makes every node keep its data of the new version, because the copy on LastPrimary could not be checked.
+	KeepAll bool `json:"keep_all,omitempty"`
 	// Discard makes the rollback delete the data written to the new version.
 	Discard     bool   `json:"discard,omitempty"`
 	AbortReason string `json:"why,omitempty"`
