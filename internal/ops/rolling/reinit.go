@@ -64,6 +64,9 @@ func checkReinit(ctx context.Context, n *node.Node, req api.ReinitRequest) (swit
 	if err := askToReplace(o, n.World().Data[o.Leader], req).Refusal(); err != nil {
 		return o, err
 	}
+	if err := decideVerifiable(o, req); err != nil {
+		return o, err
+	}
 	return o, requireCopy(ctx, n, o.Leader, req.Node)
 }
 

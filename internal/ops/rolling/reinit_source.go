@@ -20,12 +20,17 @@ func askToReplace(o switchover.Observation, primary api.DataState, req api.Reini
 	})
 }
 
+// decideVerifiable refuses to delete a replica's data if this node cannot verify the primary's first.
+func decideVerifiable(o switchover.Observation, req api.ReinitRequest) error {
+	if primary, _ := o.Member(o.Leader); !req.Discard || !primary.Reachable || primary.Version == api.Version {
+		return nil // the verification itself refuses a silent primary
+	}
+	return cluster.Errorf(cluster.CodeConflict, "the data of %s is kept, because this node cannot verify the primary, which runs another "+
+		"version of pgha: run the command on %s, or omit --discard", req.Node, o.Leader)
+}
+
 // verifySource reads the primary's data before a replica's is deleted.
 func verifySource(ctx context.Context, n *node.Node, op *ops.Run, from switchover.Observation, req api.ReinitRequest) error {
-	if primary, _ := from.Member(from.Leader); primary.Reachable && primary.Version != api.Version {
-		op.Report("warning: the data of %s is not verified first, because it runs another version of pgha", from.Leader)
-		return nil
-	}
 	report, err := integrity.Verify(ctx, n, op, integrity.Options{PrimaryOnly: true})
 	if replica, _ := from.Member(req.Node); err != nil && replica.Streaming && ctx.Err() == nil {
 		// The replica is replaced because it is broken, so it must not be needed.

@@ -14,3 +14,15 @@ func TestDiscardSparesReplicaThatIsAhead(t *testing.T) {
 		checkRefusal(t, askToReplace(o, api.DataState{}, api.ReinitRequest{Node: "n2", Discard: true}).Refusal(), refusal)
 	}
 }
+
+func TestDiscardNeedsVerifiablePrimary(t *testing.T) {
+	for _, c := range []struct {
+		version string
+		discard bool
+		refusal string
+	}{{api.Version, true, ""}, {"v0.0.1", false, ""}, {"v0.0.1", true, "run the command on n1, or omit --discard"}} {
+		o := switchover.Observation{Leader: "n1", Members: healthyMembers()}
+		o.Members[0].Version = c.version
+		checkRefusal(t, decideVerifiable(o, api.ReinitRequest{Node: "n2", Discard: c.discard}), c.refusal)
+	}
+}
