@@ -3,19 +3,19 @@ package restore
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/poll"
+	"pgha/internal/base/stall"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
 )
 
-// archiveTimeout bounds the wait for the current WAL to reach the repository.
-const archiveTimeout = time.Minute
+// archiveStallLimit ends the wait for the current WAL to reach the repository, once no file of a backlog arrives there.
+const archiveStallLimit = time.Minute
 
 // errWALDiscarded means that archive_command discards WAL, for example after the disk was nearly full. PostgreSQL considers that
 // WAL archived.
@@ -34,7 +34,7 @@ func archiveCurrentWAL(ctx context.Context, n *node.Node, leader string, run *op
 }
 
 func archiveWALOn(ctx context.Context, n *node.Node, leader string) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, archiveTimeout, fmt.Errorf("not archived within %s", archiveTimeout))
+	ctx, cancel := stall.WithLimit(ctx, archiveStallLimit)
 	defer cancel()
 	m, err := n.Member(leader)
 	if err != nil {
@@ -62,12 +62,17 @@ func switchAndArchiveWAL(ctx context.Context, conn *pgx.Conn) error {
 	if command == patroni.NoopArchiveCommand {
 		return errWALDiscarded
 	}
+	var before, count int64
 	return poll.Until(ctx, 100*time.Millisecond, 0, func() (archived bool, err error) {
 		// Compare by WAL position, then by timeline (the first eight digits). A timeline begins in the segment where it leaves
 		// its parent, and the parent's segment is archived first.
-		err = conn.QueryRow(ctx, `SELECT coalesce(last_archived_wal ~ '^[0-9A-F]{24}' AND substr(last_archived_wal, 9, 16) || substr(last_archived_wal, 1, 8) >= substr($1, 9) || substr($1, 1, 8), false) FROM pg_stat_archiver`, file).Scan(&archived)
+		err = conn.QueryRow(ctx, `SELECT coalesce(last_archived_wal ~ '^[0-9A-F]{24}' AND substr(last_archived_wal, 9, 16) || substr(last_archived_wal, 1, 8) >= substr($1, 9) || substr($1, 1, 8), false), archived_count FROM pg_stat_archiver`, file).Scan(&archived, &count)
 		if err != nil {
 			return false, errors.Join(context.Cause(ctx), err)
+		}
+		if count != before {
+			before = count
+			stall.Advance(ctx)
 		}
 		return archived, nil
 	})

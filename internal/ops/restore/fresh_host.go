@@ -237,7 +237,7 @@ func (h FreshHost) checkTablespaces(backupDirs []linkedDir) (currentDirs []linke
 		return nil, err
 	}
 	for _, p := range backupDirs {
-		used, err := filepath.Glob(filepath.Join(p.baseDir(), "PG_*"))
+		used, err := listDir(p.baseDir(), "PG_*")
 		if err == nil && len(used) > 0 && !slices.Contains(currentDirs, p) {
 			err = cluster.Errorf(cluster.CodeConflict, "a tablespace must be restored into %s, which has another database's files: "+
 				"move %s away, and repeat",

@@ -47,7 +47,7 @@ type linkedDir struct {
 
 // listLinkedDirs returns the linked directories of data, or none if data does not exist.
 func listLinkedDirs(data string) (dirs []linkedDir, err error) {
-	links, err := filepath.Glob(filepath.Join(data, tablespaceLinkDir, "*"))
+	links, err := listDir(filepath.Join(data, tablespaceLinkDir), "*")
 	if err != nil {
 		return nil, fmt.Errorf("list tablespaces: %w", err)
 	}
@@ -254,8 +254,8 @@ func isIntact(data string) (bool, error) {
 		if p.isTablespace() {
 			entries = "PG_*"
 		}
-		if existing, err := filepath.Glob(filepath.Join(p.path, entries)); err != nil || len(existing) == 0 {
-			return false, nil
+		if existing, err := listDir(p.path, entries); err != nil || len(existing) == 0 {
+			return false, err
 		}
 	}
 	return err == nil, err

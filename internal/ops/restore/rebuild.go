@@ -247,7 +247,7 @@ func (m *Manager) newCopy(ctx context.Context, plan recoveryPlan) *recovery {
 // pushPendingWAL archives the WAL that a stopped primary left unarchived.
 func pushPendingWAL(ctx context.Context, e Engine, dataDir string) error {
 	wal := filepath.Join(dataDir, "pg_wal")
-	ready, err := filepath.Glob(filepath.Join(wal, "archive_status", "*.ready"))
+	ready, err := listDir(filepath.Join(wal, "archive_status"), "*.ready")
 	if err != nil {
 		return fmt.Errorf("list unarchived WAL: %w", err)
 	}

@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
+	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -158,7 +159,7 @@ func CreatePoint(ctx context.Context, n *node.Node, run *ops.Run, req api.PointR
 		return out, fmt.Errorf("the restore point may or may not have been created, so choose another name: %w", err)
 	}
 	run.IfAborted("the restore point was created, and is usable once its WAL is archived: see pgha status")
-	archiveCtx, cancel := context.WithTimeoutCause(ctx, archiveTimeout, fmt.Errorf("not archived within %s", archiveTimeout))
+	archiveCtx, cancel := stall.WithLimit(ctx, archiveStallLimit)
 	defer cancel()
 	if err := switchAndArchiveWAL(archiveCtx, conn); err != nil {
 		return out, fmt.Errorf("archive the restore point: %w", err)

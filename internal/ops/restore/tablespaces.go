@@ -22,12 +22,12 @@ func (w Workspace) unlockTablespaces() error {
 		return err
 	}
 	// Tablespaces dropped during the replay have left their links.
-	links, err := filepath.Glob(filepath.Join(w.dataDir(), tablespaceLinkDir, "*"))
+	links, err := listDir(filepath.Join(w.dataDir(), tablespaceLinkDir), "*")
 	if err != nil {
 		return fmt.Errorf("list tablespaces: %w", err)
 	}
 	for _, link := range links {
-		if entries, err := filepath.Glob(filepath.Join(link, "PG_*")); err != nil || len(entries) > 0 {
+		if entries, err := listDir(link, "PG_*"); err != nil || len(entries) > 0 {
 			continue
 		}
 		if err := fsx.Remove(link); err != nil {

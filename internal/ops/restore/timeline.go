@@ -46,7 +46,7 @@ func (m *Manager) highestTimeline(ctx context.Context) (highest uint32) {
 
 // listTimelines returns the timelines with a real history file in a data directory.
 func listTimelines(data string) (all []uint32, err error) {
-	files, err := filepath.Glob(filepath.Join(data, walDir, "*.history"))
+	files, err := listDir(filepath.Join(data, walDir), "*.history")
 	if err != nil {
 		return nil, fmt.Errorf("list timelines: %w", err)
 	}
