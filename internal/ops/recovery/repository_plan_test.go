@@ -65,6 +65,19 @@ func TestRepositoryDecisions(t *testing.T) {
 	}
 }
 
+func TestCorrectionNamesItsCause(t *testing.T) {
+	for _, broken := range []bool{false, true} {
+		v := repositoryView{comparison: comparison{newer: pgbackrest.Continuation{Timeline: 1, Broken: broken}}}
+		if got := v.correct(node.CommitCoverage{Complete: true}); strings.Contains(got.Text, "cannot replay") != broken {
+			t.Errorf("broken is %t: %+v", broken, got)
+		}
+	}
+	lacking := node.CommitCoverage{Text: "this node has no database"}
+	if got := (repositoryView{problem: "no answer"}).correct(lacking); got != lacking {
+		t.Errorf("a known loss became %+v", got)
+	}
+}
+
 func TestOverruledTimelinesAreNotReplayed(t *testing.T) {
 	v := repositoryView{later: selffence.Generation{Number: 2, At: time.Unix(10, 0)}}
 	v.end.Timeline = 1
