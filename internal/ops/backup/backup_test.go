@@ -64,7 +64,7 @@ func (e *fakeEngine) Remove(_ context.Context, _ int, label string) error {
 func newNode(t *testing.T, role cluster.NodeRole, s *fakeEngine, free int64) (*node.Node, *Manager) {
 	t.Helper()
 	n := node.New(config.Paths{}, config.File{Name: "n1", Role: role}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
-	n.SetWorld(node.World{Members: []cluster.Member{{Name: "n1", Role: cluster.RoleData}}})
+	n.SetWorld(node.World{ViewFresh: true, Members: []cluster.Member{{Name: "n1", Role: cluster.RoleData}}})
 	b := New(n, Host{
 		Settings: func() Settings { return Settings{} },
 		Engine: func() (Engine, int) {

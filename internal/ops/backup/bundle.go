@@ -213,7 +213,8 @@ func (m *Manager) observeBundles(ctx context.Context, store attacher, backups []
 		isRival, checkErr := m.isRival(ctx, store, bundle.Generation)
 		switch {
 		case checkErr != nil: // a later bundle may need no check
-			err = checkErr
+			err = fmt.Errorf("could not check whether generation %d, which %s began, replaces this cluster: %w",
+				bundle.Generation.Number, bundle.Generation.By, checkErr)
 		case isRival:
 			rival = &bundle.Generation
 		default:

@@ -16,7 +16,7 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// silentClaimTTL is how long the last claims of an unreachable node count. It may still read an off-site repository.
+// silentClaimTTL is how long an unreachable node counts as a reader.
 const silentClaimTTL = day
 
 // reader is a claim as a deleter of backups knows it.
@@ -24,6 +24,14 @@ type reader struct {
 	api.Claim
 	// presumed is set if the node cannot confirm the claim or give it up.
 	presumed bool
+}
+
+// describeUse continues the sentence "backups are kept, because".
+func (r reader) describeUse() string {
+	if r.presumed {
+		return "pgha could not check whether " + r.Node + " uses them"
+	}
+	return r.String() + " uses them"
 }
 
 // needs reports whether the reader needs a backup or WAL from before a full backup. Labels sort in the order of their backups, and an
@@ -53,10 +61,20 @@ func (m *Manager) presumeClaims(ctx context.Context, name string, err error) []a
 	if refusal, ok := errors.AsType[*cluster.Error](err); ok && refusal.Code == cluster.CodeBadRequest {
 		return m.host.OlderClaims(ctx, m.n, name)
 	}
-	if last := m.n.Peers.LastReport(name); time.Since(last.At) < silentClaimTTL {
-		return last.Claims
+	v, _ := m.settings.get()
+	return decidePresumed(name, m.n.Peers.LastReport(name).Claims, m.repoNodeState(name).silentFor, v.usesLocalRepos())
+}
+
+// decidePresumed returns the claims of a node that does not answer. It may have begun to read any backup since its last report. Only
+// a local repository is out of its reach after a while.
+func decidePresumed(name string, last []api.Claim, silentFor time.Duration, isLocalRepo bool) []api.Claim {
+	switch {
+	case silentFor >= silentClaimTTL:
+		return nil
+	case isLocalRepo && silentFor >= peerSilenceTimeout:
+		return last
 	}
-	return nil
+	return []api.Claim{{Node: name, Reads: true}}
 }
 
 // storedReaders returns the claim of an unfinished in-place restore, which outlasts its daemon. It needs all backups, because it may

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -32,6 +33,7 @@ func TestDecideDeletionWithClaims(t *testing.T) {
 	restore := []reader{{Claim: api.Claim{What: "restore", Reads: true}}}
 	silent := []reader{{Claim: preview("", 0)[0].Claim, presumed: true}}
 	scratch := []api.Claim{{What: "copy", Scratch: true}}
+	forkAfterFirst := lineage{testArchive, 2, historyOf(2, 1, 15)}
 	for _, tc := range []struct {
 		name, backups string
 		facts
@@ -56,11 +58,11 @@ func TestDecideDeletionWithClaims(t *testing.T) {
 		{"a full one stops it", "F1 F2", facts{repoDisk: full, readers: preview("F1", 0)}, "give up preview"},
 		{"unless that is futile", "F1 F2", facts{repoDisk: full, readers: append(preview("F1", 0), restore...)}, "kept for restore"},
 		{"a restore is never given up", "F1 F2", facts{repoDisk: full, lastRepo: true, readers: restore}, "WAL kept for restore"},
-		{"the only backup of this timeline", "F1 F2", facts{repoDisk: full, abandoned: []string{"F2"}}, ""},
-		{"an abandoned one goes instead", "F1 F2 F3", facts{repoDisk: full, abandoned: []string{"F2", "F3"}}, "F2"},
-		{"it does not expire either", "F1 F2 F3", aged(facts{abandoned: []string{"F2", "F3"}}), ""},
+		{"the only backup of this timeline", "F1 F2", facts{repoDisk: full, lineage: forkAfterFirst}, ""},
+		{"an abandoned one goes instead", "F1 F2 F3", facts{repoDisk: full, lineage: forkAfterFirst}, "F2"},
+		{"it does not expire either", "F1 F2 F3", aged(facts{lineage: forkAfterFirst}), ""},
 	} {
-		tc.facts.backups = parseBackups(tc.backups)
+		tc.facts.backups = onFirstTimeline(tc.backups)
 		d := decideDeletion(tc.facts)
 		words := d.fulls
 		if d.discardWAL {
@@ -74,31 +76,6 @@ func TestDecideDeletionWithClaims(t *testing.T) {
 		}
 		if got := strings.Join(words, " "); got != tc.want {
 			t.Errorf("%s: %q, want %q", tc.name, got, tc.want)
-		}
-	}
-}
-
-func TestDecideAbandoned(t *testing.T) {
-	backups := parseBackups("F1 F2 F3 F4 F5")
-	for i := range backups {
-		backups[i].Archive, backups[i].To.Timeline, backups[i].StopLSN = "15-1", 1, uint64(i+1)*10
-	}
-	backups[3].To.Timeline = 2
-	backups[4].Archive = "17-2" // of an upgrade that was rolled back
-	for _, tc := range []struct {
-		name     string
-		timeline uint32
-		forks    map[uint32]pgbackrest.Fork
-		want     string
-	}{
-		{"a failover", 3, map[uint32]pgbackrest.Fork{2: {Parent: 1, LSN: 35}, 3: {Parent: 2, LSN: 45}}, "F5"},
-		{"a restore", 3, map[uint32]pgbackrest.Fork{3: {Parent: 1, LSN: 25}}, "F3 F4 F5"},
-		{"no primary tells the timeline", 0, map[uint32]pgbackrest.Fork{3: {Parent: 1, LSN: 25}}, "F3 F4 F5"},
-		{"a backup on the timeline needs no history", 2, nil, "F1 F2 F3 F5"},
-		{"an unknown history", 3, nil, "F2 F3 F4 F5"},
-	} {
-		if got := decideAbandoned(backups, "15-1", tc.timeline, pgbackrest.Archive{Forks: tc.forks}); strings.Join(got, " ") != tc.want {
-			t.Errorf("%s: %v, want %s", tc.name, got, tc.want)
 		}
 	}
 }
@@ -129,7 +106,7 @@ func TestStoredRestoreKeepsBackups(t *testing.T) {
 	}{{"the replicas stop", true, onDay(1), true}, {"the outage", false, onDay(1), true}, {"the replicas follow", true, onDay(3), false}} {
 		engine := &fakeEngine{backups: parseBackups("F1 F2")}
 		n, m := newNode(t, cluster.RoleData, engine, -1)
-		n.SetWorld(node.World{Restoring: &api.Restoring{Since: onDay(2), Serves: tc.serves}, RestoredAt: tc.restoredAt})
+		n.SetWorld(node.World{ViewFresh: true, Restoring: &api.Restoring{Since: onDay(2), Serves: tc.serves}, RestoredAt: tc.restoredAt})
 		m.reclaimSpace(t.Context(), func() deletionFacts { return deletionFacts{shortfall: 1} })
 		if (len(engine.backups) == 2) != tc.kept || len(n.Claims()) > 0 {
 			t.Errorf("%s: backups %+v, claims %v", tc.name, engine.backups, n.Claims())
@@ -137,24 +114,61 @@ func TestStoredRestoreKeepsBackups(t *testing.T) {
 	}
 }
 
+func TestDecidePresumed(t *testing.T) {
+	last, all := []api.Claim{{Node: "n2", Reads: true, Backup: "F2"}}, []api.Claim{{Node: "n2", Reads: true}}
+	for _, tc := range []struct {
+		silentFor time.Duration
+		isLocal   bool
+		want      []api.Claim
+	}{
+		{time.Second, false, all}, {time.Hour, false, all}, {silentClaimTTL, false, nil},
+		{time.Second, true, all}, {peerSilenceTimeout, true, last}, {silentClaimTTL, true, nil},
+	} {
+		if got := decidePresumed("n2", last, tc.silentFor, tc.isLocal); !reflect.DeepEqual(got, tc.want) {
+			t.Errorf("%+v: got %+v", tc, got)
+		}
+	}
+}
+
 func TestPresumedClaims(t *testing.T) {
 	n, m := newNode(t, cluster.RoleData, nil, -1)
-	claims := []api.Claim{{Reads: true}}
-	m.host.OlderClaims = func(context.Context, *node.Node, string) []api.Claim { return claims }
+	last := []api.Claim{{Reads: true, Backup: "F2"}}
+	m.host.OlderClaims = func(context.Context, *node.Node, string) []api.Claim { return last }
 	n.Peers.RecordReports(map[string]api.Report{
-		"silent": {At: time.Now(), Claims: claims}, "lost": {At: time.Now().Add(-silentClaimTTL), Claims: claims},
+		"silent": {At: time.Now().Add(-time.Hour), Claims: last}, "lost": {At: time.Now().Add(-silentClaimTTL), Claims: last},
 	})
 	for _, tc := range []struct {
-		node string
-		err  error
-		want int
+		node    string
+		err     error
+		uptime  time.Duration
+		isLocal bool
+		want    []api.Claim
 	}{
-		{"silent", node.ErrUnresponsive, 1}, {"lost", node.ErrUnresponsive, 0},
-		{"older", cluster.Errorf(cluster.CodeBadRequest, "no task"), 1},
+		{"silent", node.ErrUnresponsive, 2 * day, true, last},
+		{"silent", node.ErrUnresponsive, 2 * day, false, []api.Claim{{Node: "silent", Reads: true}}},
+		{"lost", node.ErrUnresponsive, 2 * day, false, nil},
+		{"unseen", node.ErrUnresponsive, time.Hour, false, []api.Claim{{Node: "unseen", Reads: true}}},
+		{"unseen", node.ErrUnresponsive, 2 * day, false, nil},
+		{"older", cluster.Errorf(cluster.CodeBadRequest, "no task"), 0, false, last},
+		{"failing", cluster.Errorf(cluster.CodeUnavailable, "not ready"), 0, false, []api.Claim{{Node: "failing", Reads: true}}},
 	} {
-		if got := m.presumeClaims(t.Context(), tc.node, tc.err); len(got) != tc.want {
-			t.Errorf("%s: %v", tc.node, got)
+		m.startedAt, m.settings.value = time.Now().Add(-tc.uptime), storedSettings{}
+		if tc.isLocal {
+			m.settings.value.Disks[0] = "n1"
 		}
+		if got := m.presumeClaims(t.Context(), tc.node, tc.err); !reflect.DeepEqual(got, tc.want) {
+			t.Errorf("%+v: got %+v", tc, got)
+		}
+	}
+}
+
+func TestRefusedBackupNamesUncheckedNode(t *testing.T) {
+	_, m := newNode(t, cluster.RoleData, nil, 0)
+	for presumed, want := range map[bool]string{true: "could not check whether n2 uses them", false: "because of the copy on n2"} {
+		_, err := m.planRoom(nil, gb, func(deletionFacts) (deletion, error) {
+			return deletion{keptFor: &reader{api.Claim{Node: "n2", What: "the copy"}, presumed}}, nil
+		})
+		checkError(t, "the backup", err, want)
 	}
 }
 

@@ -6,74 +6,81 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"time"
 
 	"pgha/internal/pg/pgbackrest"
 )
 
-// historyTimeout limits the search for a timeline's history, because the disk may be filling meanwhile.
-const historyTimeout = 20 * time.Second
+// unknownTimeline has neither a history nor backups.
+const unknownTimeline = math.MaxUint32
 
-// findAbandoned returns [deletionFacts.abandoned] for the backups of one repository, whose suspects are marked as damaged.
-func (m *Manager) findAbandoned(ctx context.Context, engine Engine, backups []pgbackrest.Backup) []string {
-	major := fmt.Sprint(m.n.Config.PGMajor(), "-")
-	var archive string
-	for _, b := range backups {
-		if strings.HasPrefix(b.Archive, major) {
-			archive = b.Archive
-		}
-	}
-	lister, ok := engine.(archiveLister)
-	if !ok || archive == "" {
-		return nil
-	}
-	w := m.n.World()
-	leader, _ := w.View.Member(w.View.Leader)
-	timeline := uint32(leader.Timeline)
-	if w.Restoring != nil { // neither Patroni nor the repository may know the new timeline yet
-		return decideAbandoned(backups, archive, math.MaxUint32, pgbackrest.Archive{})
-	}
-	repos := []int{backups[0].Repo}
-	if v, _ := m.settings.get(); v.usesLocalRepos() { // WAL bypasses a full disk, so only the other repository may have the history
-		repos = append(repos, localRepoCount+1-repos[0])
-	}
-	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
-	defer cancel()
-	var history pgbackrest.Archive
-	for _, repo := range repos {
-		if _, known := history.Forks[timeline]; known || hasFullOn(backups, archive, timeline) {
-			break
-		}
-		stored, _ := lister.Archive(ctx, repo, archive) // decideAbandoned handles an unknown history
-		history = history.Union(stored)
-	}
-	return decideAbandoned(backups, archive, timeline, history)
+// lineage tells which backups lead to the current timeline.
+type lineage struct {
+	archive  string // of the running major version; "" if that has no backup
+	timeline uint32 // 0 stands for the newest
+	history  pgbackrest.Archive
 }
 
-func hasFullOn(backups []pgbackrest.Backup, archive string, timeline uint32) bool {
+// findLineage returns the lineage for the backups of one repository, whose suspects are marked as damaged. outlines has its archives.
+func (m *Manager) findLineage(
+	ctx context.Context, reader outlineReader, backups []pgbackrest.Backup, outlines map[string]pgbackrest.Archive,
+) (l lineage) {
+	major := fmt.Sprint(m.n.Config.PGMajor(), "-")
+	for _, b := range backups {
+		if strings.HasPrefix(b.Archive, major) {
+			l.archive = b.Archive
+		}
+	}
+	w := m.n.World()
+	if w.Restoring != nil { // neither Patroni nor the repository may know the new timeline yet
+		l.timeline = unknownTimeline
+		return l
+	}
+	leader, _ := w.View.Member(w.View.Leader)
+	l.timeline, l.history = uint32(leader.Timeline), outlines[l.archive]
+	v, _ := m.settings.get()
+	if _, known := l.history.Forks[l.timeline]; known || l.archive == "" || !v.usesLocalRepos() || l.hasOwnFull(backups) {
+		return l
+	}
+	// WAL bypasses a full disk, so only the other repository may have the history.
+	otherRepo := localRepoCount + 1 - backups[0].Repo
+	if v.Disks[otherRepo-1] == "" {
+		return l
+	}
+	other, err := readOutline(ctx, reader, otherRepo, l.archive)
+	if err != nil && l.timeline == 0 {
+		l.timeline = unknownTimeline
+	}
+	l.history = l.history.Union(other)
+	return l
+}
+
+// hasOwnFull reports whether a good full backup was taken on the timeline itself.
+func (l lineage) hasOwnFull(backups []pgbackrest.Backup) bool {
 	return slices.ContainsFunc(backups, func(b pgbackrest.Backup) bool {
-		return isGoodFull(b) && b.Archive == archive && b.To.Timeline == timeline
+		return isGoodFull(b) && b.Archive == l.archive && b.To.Timeline == l.timeline
 	})
 }
 
-// decideAbandoned returns the labels of the backups that are not known to lead to a timeline of an archive. Timeline 0 stands for the
-// newest. If the history is unknown, the oldest good backup has the best chance to precede the fork.
-func decideAbandoned(backups []pgbackrest.Backup, archive string, timeline uint32, history pgbackrest.Archive) (labels []string) {
-	current := slices.DeleteFunc(slices.Clone(backups), func(b pgbackrest.Backup) bool { return b.Archive != archive })
-	if timeline == 0 {
-		timeline = history.NewestTimeline(current)
+// decideNeeded returns the labels of the backups that keep the current timeline restorable.
+func decideNeeded(backups []pgbackrest.Backup, l lineage) (labels []string) {
+	if l.archive == "" {
+		return nil
 	}
-	_, known := history.Forks[timeline]
-	switch {
-	case known:
-		current = history.PathTo(timeline).Backups(current)
-	case hasFullOn(current, archive, timeline):
-		current = slices.DeleteFunc(current, func(b pgbackrest.Backup) bool { return b.To.Timeline != timeline })
-	default:
-		current = current[:slices.IndexFunc(current, isGoodFull)+1]
+	current := slices.DeleteFunc(slices.Clone(backups), func(b pgbackrest.Backup) bool { return b.Archive != l.archive })
+	if l.timeline == 0 {
+		l.timeline = l.history.NewestTimeline(current)
 	}
-	for _, b := range backups {
-		if !slices.ContainsFunc(current, func(other pgbackrest.Backup) bool { return other.Label == b.Label }) {
+	if _, known := l.history.Forks[l.timeline]; known {
+		return lastGood(l.history.PathTo(l.timeline).Backups(current))
+	}
+	if l.hasOwnFull(current) {
+		return lastGood(slices.DeleteFunc(current, func(b pgbackrest.Backup) bool { return b.To.Timeline != l.timeline }))
+	}
+	// The fork may be anywhere. If a backup precedes it, so does the oldest one of the same timeline.
+	seen := map[uint32]bool{}
+	for _, b := range current {
+		if isGoodFull(b) && !seen[b.To.Timeline] {
+			seen[b.To.Timeline] = true
 			labels = append(labels, b.Label)
 		}
 	}

@@ -31,8 +31,8 @@ type deletionFacts struct {
 	walBefore map[string]int64
 	// evidence tells of damage that a backup cannot notice.
 	evidence pgbackrest.Evidence
-	// abandoned has the labels of the backups that cannot restore the current timeline.
-	abandoned []string
+	// lineage tells which of them can restore the current timeline.
+	lineage lineage
 	// readers are the claims of all nodes. repoScratch and walScratch are this node's scratch claims on the two disks below.
 	readers                 []reader
 	repoScratch, walScratch []api.Claim
@@ -71,7 +71,7 @@ type deletion struct {
 	// giveUp is scratch work that must end before anything is deleted.
 	giveUp *api.Claim
 	// keptFor is the work because of which backups stay that would otherwise be deleted.
-	keptFor *api.Claim
+	keptFor *reader
 }
 
 // decideDeletion decides every deletion of a backup or of WAL. It chooses the least harmful one that helps; the caller then asks again.
@@ -95,26 +95,26 @@ func decideDeletion(f deletionFacts) deletion {
 	case len(f.repoScratch) > 0 && (reposAreFull || isPressed && len(fulls) > 0):
 		return deletion{giveUp: &f.repoScratch[0]}
 	case len(f.repoScratch) > 0 && len(fulls) > 0: // the next backup can wait for a restore
-		return deletion{keptFor: &f.repoScratch[0]}
+		return deletion{keptFor: &reader{Claim: f.repoScratch[0]}}
 	case len(f.walScratch) > 0 && walIsFull:
 		return deletion{giveUp: &f.walScratch[0]}
 	case len(unread) > 0 && (keptFor == nil || isPressed): // a part would not make the next backup fit
 		return deletion{fulls: unread, early: true}
 	case keptFor != nil && keptFor.Scratch && isUrgent:
-		return deletion{giveUp: keptFor}
+		return deletion{giveUp: &keptFor.Claim}
 	}
 	return deletion{discardWAL: walIsFull || reposAreFull, keptFor: keptFor}
 }
 
 // withoutRead cuts a list of full backups at the first one that a reader needs, and returns that reader. It prefers one that cannot be
 // given up. In an emergency, a merely presumed claim does not count.
-func (f deletionFacts) withoutRead(fulls []string, isUrgent bool) (unread []string, keptFor *api.Claim) {
+func (f deletionFacts) withoutRead(fulls []string, isUrgent bool) (unread []string, keptFor *reader) {
 	all := slices.DeleteFunc(slices.Clone(f.backups), func(b pgbackrest.Backup) bool { return !b.Full })
 	for i, label := range fulls {
 		next := all[slices.IndexFunc(all, func(b pgbackrest.Backup) bool { return b.Label == label })+1] // the newest is never listed
 		for _, r := range f.readers {
 			if r.needs(next) && !(r.presumed && isUrgent) && (keptFor == nil || !r.Scratch) {
-				keptFor = &r.Claim
+				keptFor = &r
 			}
 		}
 		if keptFor != nil {
@@ -204,8 +204,7 @@ func (f deletionFacts) freeing(need int64) (labels []string) {
 
 // protected returns the labels of the last good backups of the current timeline, and of any timeline: an undo may need those.
 func (f deletionFacts) protected() []string {
-	current := slices.DeleteFunc(slices.Clone(f.backups), func(b pgbackrest.Backup) bool { return slices.Contains(f.abandoned, b.Label) })
-	return append(lastGood(current), lastGood(f.backups)...)
+	return append(decideNeeded(f.backups, f.lineage), lastGood(f.backups)...)
 }
 
 // lastGood returns the labels of the last undamaged full backup and of the backups that the last undamaged backup needs.

@@ -167,7 +167,7 @@ func (m *Manager) reclaimSpace(ctx context.Context, observe func() deletionFacts
 		return f
 	})
 	if err != nil {
-		m.n.Log.Warn("the disk is nearly full, and its oldest backup cannot be deleted", "err", err)
+		m.n.Log.Warn("the disk is nearly full, and its oldest backup was not deleted", "err", err)
 	}
 	return len(remaining) < len(info.Backups) || d.giveUp != nil
 }

@@ -41,6 +41,7 @@ func refresh(t *testing.T, b *Manager) {
 	must.Succeed(t, err)
 	w := b.n.World()
 	must.Succeed(t, b.Refresh(t.Context(), view, &w))
+	w.ViewFresh = true
 	b.n.SetWorld(w)
 }
 

@@ -55,7 +55,7 @@ func (m *Manager) expire(ctx context.Context, engine Engine, backups []pgbackres
 	f.now, f.clock = survey.Times[m.n.Config.Name], survey.Decide(m.n.Config.Name) // the verdict is about this very reading
 	d, remaining, err := m.applyDeletion(ctx, engine, backups, func() deletionFacts { return f })
 	if d.keptFor != nil {
-		m.n.Event(api.EventOperation, m.n.Config.Name, api.ActorPgha, "expired backups are kept, because %s uses them", d.keptFor)
+		m.n.Event(api.EventOperation, m.n.Config.Name, api.ActorPgha, "expired backups are kept, because %s", d.keptFor.describeUse())
 	}
 	return remaining, err
 }
@@ -69,11 +69,15 @@ func (m *Manager) applyDeletion(
 	if d = decideDeletion(f); len(d.fulls) == 0 && d.giveUp == nil {
 		return d, backups, nil
 	}
-	abandoned := m.findAbandoned(ctx, engine, decideSuspects(backups, f.evidence))
+	checks, err := m.checkBeforeDeletion(ctx, engine, f)
+	if err != nil {
+		return deletion{}, backups, err
+	}
 	defer m.n.Claim(api.Claim{What: "the deletion of backups", Deletes: true}).Release()
 	readers := m.listReaders(ctx)
 	f = m.withBackups(observe(), backups)
-	f.abandoned, f.readers = abandoned, readers
+	f.evidence = append(f.evidence, checks.stored...)
+	f.lineage, f.readers = checks.lineage, readers
 	d = decideDeletion(f)
 	if d.giveUp != nil {
 		m.n.GiveUp(ctx, *d.giveUp)

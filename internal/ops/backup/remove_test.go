@@ -25,6 +25,7 @@ func TestKnownDamageKeepsOlderBackup(t *testing.T) {
 	} {
 		engine := &fakeEngine{backups: parseBackups("F1 F3")}
 		n, m := newNode(t, cluster.RoleData, engine, -1)
+		tc.world.ViewFresh = true
 		n.SetWorld(tc.world)
 		m.reclaimSpace(t.Context(), func() deletionFacts { return deletionFacts{shortfall: 1} })
 		if got := engine.backups[0].Label; got != tc.oldest {

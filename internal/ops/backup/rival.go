@@ -11,6 +11,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/schedule"
+	"pgha/internal/base/stall"
 	"pgha/internal/node/selffence"
 	"pgha/internal/pg/pgbackrest"
 )
@@ -22,6 +23,8 @@ const (
 	keyRivals = "rivals/"
 	// conflictDelay is how long WAL waits for the archiver before it is compared with the archive.
 	conflictDelay = 20 * time.Second
+	// rivalStallLimit is no timeout, because the list of WAL grows with the archive.
+	rivalStallLimit = 10 * time.Minute
 )
 
 // decideKeptArchiving reports whether a cluster on a timeline was archiving at a time.
@@ -58,7 +61,7 @@ func (m *Manager) isRival(ctx context.Context, store attacher, g selffence.Gener
 	if err != nil {
 		return false, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
+	ctx, cancel := stall.WithLimit(ctx, rivalStallLimit)
 	defer cancel()
 	key := m.etcdKey(keyRivals + g.ID)
 	if known, err := etcd.Get(ctx, key); err != nil || known.Count > 0 {
@@ -73,6 +76,9 @@ func (m *Manager) isRival(ctx context.Context, store attacher, g selffence.Gener
 		return false, err
 	}
 	timeline := uint32(pgdata.NewestTimeline(m.n.Config.Postgres.DataDir))
+	if timeline == 0 { // none of the archived WAL would count as this cluster's, which would then stop
+		return false, fmt.Errorf("%s has no readable WAL", m.n.Config.Postgres.DataDir)
+	}
 	if !selffence.DecideRival(g, decideKeptArchiving(stored, timeline, g.At, m.now())) {
 		return false, nil
 	}
@@ -114,11 +120,13 @@ func (m *Manager) conflictJob(isPrimary func() bool) schedule.Job {
 			return v.On && v.Settings.Store != "" && isPrimary()
 		},
 		Run: func(ctx context.Context) error {
-			var problem error
-			if m.hasConflictingWAL(ctx) {
-				problem = errors.New(pgbackrest.MsgConflictingWAL)
+			switch conflicts, err := m.hasConflictingWAL(ctx); {
+			case err != nil: // the last result stands, and the scheduler reports an unreadable repository
+			case conflicts:
+				m.n.RecordCondition(condition, errors.New(pgbackrest.MsgConflictingWAL))
+			default:
+				m.n.RecordCondition(condition, nil)
 			}
-			m.n.RecordCondition(condition, problem)
 			return nil
 		},
 		Stop: func() {
@@ -128,22 +136,30 @@ func (m *Manager) conflictJob(isPrimary func() bool) schedule.Job {
 	}
 }
 
-// hasConflictingWAL checks the oldest waiting file. The scheduler reports an unreadable repository.
-func (m *Manager) hasConflictingWAL(ctx context.Context) bool {
+// conflictFinder is implemented by [pgbackrest.Runner].
+type conflictFinder interface {
+	Conflicts(ctx context.Context, repo int, archive, file string) (bool, error)
+}
+
+// hasConflictingWAL checks the oldest waiting file.
+func (m *Manager) hasConflictingWAL(ctx context.Context) (bool, error) {
 	backlog, err := ArchiveBacklog(m.n.Config.Postgres.DataDir)
 	if err != nil || backlog.Waiting == 0 || time.Since(backlog.Since) < conflictDelay {
-		return false
+		return false, err
 	}
 	wal := filepath.Join(m.n.Config.Postgres.DataDir, "pg_wal")
 	ready, err := listTrimSuffix(filepath.Join(wal, "archive_status"), ".ready")
 	if err != nil || len(ready) == 0 {
-		return false
+		return false, err
 	}
-	store := m.runner(m.n.Paths.BackupConf())
-	archive, err := currentArchive(ctx, store, externalRepo)
+	engine, _ := m.host.Engine()
+	finder, ok := engine.(conflictFinder)
+	if !ok {
+		return false, errors.New("the repository is not configured")
+	}
+	archive, err := currentArchive(ctx, engine, externalRepo)
 	if err != nil {
-		return false
+		return false, err
 	}
-	conflicts, _ := store.Conflicts(ctx, externalRepo, archive, filepath.Join(wal, ready[0]))
-	return conflicts
+	return finder.Conflicts(ctx, externalRepo, archive, filepath.Join(wal, ready[0]))
 }

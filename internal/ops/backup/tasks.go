@@ -288,10 +288,13 @@ func (m *Manager) planRoom(backups []pgbackrest.Backup, need int64, choose func(
 	switch {
 	case err != nil, len(d.fulls) > 0:
 		return d, err
+	case d.keptFor != nil && d.keptFor.presumed:
+		return d, cluster.Errorf(cluster.CodeConflict, "%s. Older backups are kept, because %s: start that node, or wait a day",
+			noSpaceError(need, free), d.keptFor.describeUse())
 	case d.keptFor != nil:
 		return d, cluster.Errorf(cluster.CodeConflict,
 			"%s. Older backups are kept because of %s: wait for its end, or delete a restored copy with pgha restore drop",
-			noSpaceError(need, free), d.keptFor)
+			noSpaceError(need, free), d.keptFor.Claim)
 	}
 	return d, noSpaceError(need, free)
 }

@@ -11,6 +11,8 @@ import (
 	"regexp"
 	"slices"
 	"time"
+
+	"pgha/internal/base/stall"
 )
 
 // Evidence is stored as attachments that are named after their content. Repositories have no conditional write, and so no writer can
@@ -44,6 +46,7 @@ func (r Runner) readEvidence(ctx context.Context, repo int, dir string, files ma
 		if err != nil && !errors.Is(err, ErrDamaged) && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
+		stall.Advance(ctx)
 		all = all.Merge(parseEvidence(data))
 	}
 	return all, nil

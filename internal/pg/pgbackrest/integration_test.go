@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -187,5 +188,9 @@ func checkDamageDetection(t *testing.T, env *testEnv, r Runner, backups []Backup
 	archive, err = r.Archive(t.Context(), 1, backups[0].Archive)
 	if err != nil || !slices.Equal(archive.Evidence, want.Dated(backups[0].Stop)) {
 		t.Errorf("the repository has the evidence %+v: %v", archive.Evidence, err)
+	}
+	outline, err := r.ArchiveOutline(t.Context(), 1, backups[0].Archive)
+	if err != nil || len(outline.Segments) > 0 || !slices.Equal(outline.Evidence, archive.Evidence) || !maps.Equal(outline.Forks, archive.Forks) {
+		t.Errorf("the outline of the archive is %+v: %v", outline, err)
 	}
 }

@@ -37,7 +37,7 @@ func (p Probe) CheckAccess(ctx context.Context) error {
 		return err
 	}
 	return p.withStanza(ctx, func() error {
-		if _, err := p.Runner.listArchive(ctx, p.Repo.Number, "archive/"+Stanza); err != nil {
+		if _, err := p.Runner.listArchive(ctx, p.Repo.Number, "archive/"+Stanza, "--recurse"); err != nil {
 			return stepError("list files", err)
 		}
 		_, err := p.Runner.Fingerprint(ctx, p.Repo.Number)

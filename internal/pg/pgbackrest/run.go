@@ -270,8 +270,17 @@ func (r Runner) Info(ctx context.Context) (Info, error) {
 
 // Archive lists the WAL in one archive of a repository; see [Backup.Archive].
 func (r Runner) Archive(ctx context.Context, repo int, archive string) (Archive, error) {
+	return r.readArchive(ctx, repo, archive, "--recurse")
+}
+
+// ArchiveOutline is [Runner.Archive] without the WAL segments, so its duration does not grow with their number.
+func (r Runner) ArchiveOutline(ctx context.Context, repo int, archive string) (Archive, error) {
+	return r.readArchive(ctx, repo, archive)
+}
+
+func (r Runner) readArchive(ctx context.Context, repo int, archive string, listFlags ...string) (Archive, error) {
 	dir := "archive/" + Stanza + "/" + archive
-	a, err := r.listArchive(ctx, repo, dir)
+	a, err := r.listArchive(ctx, repo, dir, listFlags...)
 	if err != nil {
 		return Archive{}, err
 	}
@@ -280,6 +289,7 @@ func (r Runner) Archive(ctx context.Context, repo int, archive string) (Archive,
 		if err != nil {
 			return Archive{}, err
 		}
+		stall.Advance(ctx)
 		if string(out) == pgdata.TimelinePlaceholder { // archived by an older version of pgha
 			delete(a.Forks, timeline)
 			delete(a.HistoryTimes, timeline)
@@ -295,11 +305,11 @@ func (r Runner) Archive(ctx context.Context, repo int, archive string) (Archive,
 }
 
 // listArchive parses the WAL listing as pgBackRest prints it.
-func (r Runner) listArchive(ctx context.Context, repo int, dir string) (Archive, error) {
+func (r Runner) listArchive(ctx context.Context, repo int, dir string, flags ...string) (Archive, error) {
 	out, in := io.Pipe()
 	done := make(chan error, 1)
 	go func() {
-		done <- r.stream(ctx, untilStalled, in, "repo-ls", repoFlag(repo), "--recurse", "--output=json", dir)
+		done <- r.stream(ctx, untilStalled, in, "repo-ls", append(flags, repoFlag(repo), "--output=json", dir)...)
 		_ = in.Close()
 	}()
 	a, err := ParseArchive(out)

@@ -48,7 +48,7 @@ func (r Runner) AsOf(repo int, at time.Time) (Runner, error) {
 
 // ArchiveFiles is [Runner.Archive] without the fork points. It opens no file, and so works in a damaged repository too.
 func (r Runner) ArchiveFiles(ctx context.Context, repo int, archive string) (Archive, error) {
-	return r.listArchive(ctx, repo, "archive/"+Stanza+"/"+archive)
+	return r.listArchive(ctx, repo, "archive/"+Stanza+"/"+archive, "--recurse")
 }
 
 // CreateStanzaOffline is [Runner.CreateStanza] for a stopped database.

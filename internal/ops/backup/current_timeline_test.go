@@ -1,0 +1,47 @@
+package backup
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"pgha/internal/pg/pgbackrest"
+)
+
+const testArchive = "15-1"
+
+// onFirstTimeline is parseBackups for backups that end at the WAL positions 10, 20 and so on.
+func onFirstTimeline(labels string) []pgbackrest.Backup {
+	backups := parseBackups(labels)
+	for i := range backups {
+		backups[i].Archive, backups[i].To.Timeline, backups[i].StopLSN = testArchive, 1, uint64(i+1)*10
+	}
+	return backups
+}
+
+func historyOf(timeline, parent uint32, lsn uint64) pgbackrest.Archive {
+	return pgbackrest.Archive{Forks: map[uint32]pgbackrest.Fork{timeline: {Parent: parent, LSN: lsn}}}
+}
+
+func TestDecideNeeded(t *testing.T) {
+	backups := onFirstTimeline("f1 F2 F3 F4 F5 F6")
+	backups[3].To.Timeline, backups[4].To.Timeline = 2, 2
+	backups[5].Archive = "17-2" // of an upgrade that was rolled back
+	for _, tc := range []struct {
+		name string
+		lineage
+		want string
+	}{
+		{"a failover", lineage{testArchive, 3, historyOf(2, 1, 35).Union(historyOf(3, 2, 55))}, "F5"},
+		{"a restore", lineage{testArchive, 3, historyOf(3, 1, 25)}, "F2"},
+		{"no primary tells the timeline", lineage{testArchive, 0, historyOf(3, 1, 25)}, "F2"},
+		{"a backup on the timeline needs no history", lineage{archive: testArchive, timeline: 1}, "F3"},
+		{"an unknown history", lineage{archive: testArchive, timeline: 3}, "F2 F4"},
+		{"only another major version has a backup on the timeline", lineage{archive: "17-2", timeline: 2}, "F6"},
+		{"the running major version has no backup", lineage{timeline: 1}, ""},
+	} {
+		if got := slices.Compact(decideNeeded(backups, tc.lineage)); strings.Join(got, " ") != tc.want {
+			t.Errorf("%s: %v, want %s", tc.name, got, tc.want)
+		}
+	}
+}
