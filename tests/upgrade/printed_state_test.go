@@ -142,6 +142,8 @@ var (
 		`|^status\.members.*\.(usage\.(disk_free|database_bytes|connections)|contact\.(gaps.*|problem)|recovery_point)$` +
 		`|^status\.members.*\.(unreplayed_bytes|replay_stalled_seconds|replays|unseen_databases|silent_databases.*)$` +
 		`|^status\.conditions.*\.(message|remedy|text)$|^notify list.*\.(delivered|queued|error)$`)
+	// replacedSnapshots matches the snapshots of changes. Each start of a daemon saves one, and deletes the oldest.
+	replacedSnapshots = regexp.MustCompile(`^snapshot list\[[^]]*-change`)
 )
 
 // checkStatePreserved returns an error for each value in before that is unexpectedly missing or different in current.
@@ -150,7 +152,7 @@ func checkStatePreserved(before, current map[string]any) error {
 	for _, path := range slices.Sorted(maps.Keys(before)) {
 		v, ok := current[path]
 		switch {
-		case ignoredPaths.MatchString(path):
+		case ignoredPaths.MatchString(path), !ok && replacedSnapshots.MatchString(path):
 		case !ok && !transientPaths.MatchString(path):
 			errs = append(errs, fmt.Errorf("%s is missing: it was %v", path, before[path]))
 		case ok && v != before[path] && !volatilePaths.MatchString(path):
