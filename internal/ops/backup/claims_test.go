@@ -2,11 +2,14 @@ package backup
 
 import (
 	"context"
+	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"pgha/api"
@@ -160,6 +163,31 @@ func TestPresumedClaims(t *testing.T) {
 			t.Errorf("%+v: got %+v", tc, got)
 		}
 	}
+}
+
+// noNetwork fails every request to a peer.
+type noNetwork struct{}
+
+func (noNetwork) RoundTrip(*http.Request) (*http.Response, error) { return nil, errNoAnswer }
+
+func TestSilentNodeKeepsBackups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		engine := &fakeEngine{backups: parseBackups("F1 F2")}
+		n, m := newNode(t, cluster.RoleData, engine, -1)
+		n.Peers.Client = &http.Client{Transport: noNetwork{}}
+		w := n.World()
+		w.Members = append(w.Members, cluster.Member{Name: "n2", Role: cluster.RoleData, Addr: netip.MustParseAddr("127.0.0.1")})
+		n.SetWorld(w)
+		facts := func() deletionFacts { return deletionFacts{shortfall: 1} }
+		d, _, err := m.applyDeletion(t.Context(), engine, engine.backups, facts)
+		if err != nil || len(engine.backups) != 2 || d.keptFor == nil || !d.keptFor.presumed {
+			t.Fatalf("%+v leaves %+v: %v", d, engine.backups, err)
+		}
+		m.startedAt = time.Now().Add(-silentClaimTTL)
+		if !m.reclaimSpace(t.Context(), facts) {
+			t.Error("the backup is still kept after a day")
+		}
+	})
 }
 
 func TestRefusedBackupNamesUncheckedNode(t *testing.T) {
