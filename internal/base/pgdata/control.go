@@ -30,6 +30,8 @@ type recoveryPoints struct {
 	// backupStart is set if the data becomes consistent only at the end record of the base backup that began there.
 	backupStart uint64
 	segmentSize uint64
+	// isInRecovery means that a standby runs or has crashed. isRewound means that pg_rewind has written the label.
+	isInRecovery, hasLabel, isRewound bool
 }
 
 // timeline returns the newest timeline that the data is known to have reached.
@@ -61,6 +63,7 @@ func readRecoveryPoints(dir string) (recoveryPoints, error) {
 // Offsets in PostgreSQL's ControlFileData.
 const (
 	versionAt            = 8
+	stateAt              = 16
 	checkpointAt         = 32
 	redoAt               = 40
 	checkpointTimelineAt = 48
@@ -71,6 +74,9 @@ const (
 	backupEndRequiredAt  = 168
 	segmentSizeAt        = 228
 )
+
+// inArchiveRecovery is DB_IN_ARCHIVE_RECOVERY, a value of the state.
+const inArchiveRecovery = 5
 
 func parseControl(b []byte) (recoveryPoints, error) {
 	if len(b) < segmentSizeAt+4 {
@@ -87,6 +93,7 @@ func parseControl(b []byte) (recoveryPoints, error) {
 		checkpointTimeline: int(order.Uint32(b[checkpointTimelineAt:])),
 		consistentTimeline: int(order.Uint32(b[consistentTimelineAt:])),
 		segmentSize:        uint64(order.Uint32(b[segmentSizeAt:])),
+		isInRecovery:       order.Uint32(b[stateAt:]) == inArchiveRecovery,
 	}
 	if b[backupEndRequiredAt] != 0 && order.Uint64(b[backupEndAt:]) == 0 {
 		points.backupStart = order.Uint64(b[backupStartAt:])
@@ -107,6 +114,8 @@ func (p recoveryPoints) withLabel(label string) (recoveryPoints, error) {
 		return p, errors.New("backup_label is damaged")
 	}
 	p.redo, p.checkpoint = redo, checkpoint
+	p.hasLabel = true
+	p.isRewound = field("BACKUP METHOD") == "pg_rewind"
 	if field("BACKUP METHOD") == "streamed" && field("BACKUP FROM") != "standby" { // a standby writes no end record
 		p.backupStart = redo
 	}

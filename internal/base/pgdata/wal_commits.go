@@ -34,10 +34,12 @@ func ReadTransactionEnds(segment, size uint64, open func(segment uint64) (*os.Fi
 	return nil
 }
 
+// The resource manager RM_XACT_ID, and the bits that tell its records apart.
+const transactionResource, operationMask = 1, 0x70
+
 // transactionEnd decodes a commit or abort record, as defined in xact.h and xlogrecord.h.
 func (r *walRecord) transactionEnd() (end TransactionEnd, ok bool) {
 	const (
-		transactionResource, operationMask           = 1, 0x70
 		commit, abort, commitPrepared, abortPrepared = 0x00, 0x20, 0x30, 0x40
 		epoch                                        = 946684800e6 // 2000-01-01 in microseconds
 	)
@@ -63,4 +65,15 @@ func (r *walRecord) mainData() []byte {
 		return data[5:]
 	}
 	return data[2:]
+}
+
+// mainField returns a number of 32 bits from [walRecord.mainData].
+func (r *walRecord) mainField(offset int) uint32 {
+	return binary.NativeEndian.Uint32(r.mainData()[offset:])
+}
+
+// isPrepare reports whether the record is that of PREPARE TRANSACTION.
+func (r *walRecord) isPrepare() bool {
+	const prepare = 0x10
+	return r[17] == transactionResource && r[16]&operationMask == prepare
 }

@@ -2,8 +2,6 @@ package pgdata
 
 import (
 	"context"
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -19,35 +17,33 @@ func RelationKey(database, filenode uint32) string { return fmt.Sprintf("%d/%d",
 // FindTruncations reads the WAL from the record at start up to end.
 func FindTruncations(ctx context.Context, dir string, start, end uint64) (Truncations, error) {
 	found := Truncations{}
-	err := visitRecords(ctx, dir, start, end, func(record *walRecord) error {
+	err := visitRecords(ctx, dir, start, end, func(record *walRecord) {
 		key, pages, ok := record.truncation()
 		if least, known := found[key]; ok && (!known || pages < least) {
 			found[key] = pages
 		}
-		return nil
 	})
 	return found, err
 }
 
-// FindOldestEnded returns the oldest transaction that ends between the record at start and end, or 0 if none does.
+// FindOldestEnded returns the oldest transaction that ends or is prepared between the record at start and end, or 0 if none does.
+// It leaves out those that were prepared before start: every server with that WAL has them, and does not abort them in a crash.
 func FindOldestEnded(ctx context.Context, dir string, start, end uint64) (oldest uint32, err error) {
 	if end <= start {
 		return 0, nil
 	}
-	err = visitRecords(ctx, dir, start, end, func(record *walRecord) error {
+	err = visitRecords(ctx, dir, start, end, func(record *walRecord) {
 		_, ends := record.transactionEnd()
-		switch xid := record.transaction(); {
-		case ends && xid == 0:
-			return errors.New("a prepared transaction ends there, whose ID is not in the record's header")
-		case ends && (oldest == 0 || int32(xid-oldest) < 0):
+		xid := record.transaction() // 0 at the end of a prepared transaction
+		isOlder := xid != 0 && (oldest == 0 || int32(xid-oldest) < 0)
+		if (ends || record.isPrepare()) && isOlder {
 			oldest = xid
 		}
-		return nil
 	})
 	return oldest, err
 }
 
-func visitRecords(ctx context.Context, dir string, start, end uint64, visit func(*walRecord) error) error {
+func visitRecords(ctx context.Context, dir string, start, end uint64, visit func(*walRecord)) error {
 	r, err := openFollowedWAL(dir)
 	if err != nil {
 		return err
@@ -58,9 +54,7 @@ func visitRecords(ctx context.Context, dir string, start, end uint64, visit func
 		if err = r.readRecord(); err != nil {
 			break
 		}
-		if err := visit(&r.record); err != nil {
-			return fmt.Errorf("read the WAL at %s: %w", formatLSN(r.previous), err)
-		}
+		visit(&r.record)
 		if r.segment != segment {
 			segment = r.segment
 			stall.Advance(ctx)
@@ -73,17 +67,56 @@ func visitRecords(ctx context.Context, dir string, start, end uint64, visit func
 	return nil
 }
 
+// truncatedDatabaseAt is the offset of the database in xl_smgr_truncate.
+const truncatedDatabaseAt = 8
+
 // truncation decodes xl_smgr_truncate of storage_xlog.h, unless it affects only the maps.
 func (r *walRecord) truncation() (key string, pages int64, ok bool) {
 	const (
 		storageResource, truncate, mainForkFlag = 2, 0x20, 1
-		databaseAt, filenodeAt, flagsAt         = 8, 12, 16
+		filenodeAt, flagsAt                     = 12, 16
 	)
 	if r[17] != storageResource || r[16]&0xF0 != truncate {
 		return "", 0, false
 	}
-	field := func(offset int) uint32 { return binary.NativeEndian.Uint32(r.mainData()[offset:]) }
-	return RelationKey(field(databaseAt), field(filenodeAt)), int64(field(0)), field(flagsAt)&mainForkFlag != 0
+	key = RelationKey(r.mainField(truncatedDatabaseAt), r.mainField(filenodeAt))
+	return key, int64(r.mainField(0)), r.mainField(flagsAt)&mainForkFlag != 0
+}
+
+// Timeline is the part of a timeline that belongs to a history. The newest one ends at [math.MaxUint64].
+type Timeline struct {
+	ID  int    `json:"id"`
+	End uint64 `json:"end"`
+}
+
+// ReadTimelines returns a timeline after its ancestors. The timeline 0 stands for the one that the data directory is on.
+func ReadTimelines(dir string, timeline int) (all []Timeline, err error) {
+	if timeline == 0 {
+		points, err := readRecoveryPoints(dir)
+		if err != nil {
+			return nil, err
+		}
+		timeline = points.timeline()
+	}
+	history, err := readHistory(dir, timeline)
+	for _, span := range history {
+		all = append(all, Timeline{ID: span.id, End: span.end})
+	}
+	return all, err
+}
+
+// FindFork returns the position up to which two histories have the same WAL, or 0 if they share no timeline.
+func FindFork(a, b []Timeline) (fork uint64) {
+	for i := range min(len(a), len(b)) {
+		if a[i].ID != b[i].ID {
+			break
+		}
+		fork = min(a[i].End, b[i].End)
+		if a[i].End != b[i].End { // later timelines may have equal numbers, but other WAL
+			break
+		}
+	}
+	return fork
 }
 
 // Mismatch says how a data directory's WAL differs from other WAL of the same timeline. That happens if a crash recovery ends too

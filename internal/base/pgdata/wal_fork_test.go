@@ -2,6 +2,7 @@ package pgdata
 
 import (
 	"encoding/binary"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -21,6 +22,48 @@ func TestTruncationIsDecodedAfterAnyHeaders(t *testing.T) {
 		key, pages, ok := record.truncation()
 		if key != RelationKey(fields[2], fields[3]) || pages != int64(fields[0]) || ok != (fields[4]%2 == 1) {
 			t.Fatalf("%v: got %s, %d, %v", fields, key, pages, ok)
+		}
+	}
+}
+
+func TestFindFork(t *testing.T) {
+	const open = math.MaxUint64
+	for name, c := range map[string]struct {
+		a, b []Timeline
+		want uint64
+	}{
+		"a failover":             {[]Timeline{{1, open}}, []Timeline{{1, 50}, {2, open}}, 50},
+		"an abandoned promotion": {[]Timeline{{1, 40}, {2, open}}, []Timeline{{1, 50}, {3, open}}, 40},
+		"siblings":               {[]Timeline{{1, 40}, {2, open}}, []Timeline{{1, 40}, {3, open}}, 40},
+		"an equal number":        {[]Timeline{{1, 40}, {2, open}}, []Timeline{{1, 50}, {2, 90}, {3, open}}, 40},
+		"no ancestor":            {[]Timeline{{2, open}}, []Timeline{{1, 50}, {3, open}}, 0},
+	} {
+		if got, reverse := FindFork(c.a, c.b), FindFork(c.b, c.a); got != c.want || reverse != c.want {
+			t.Errorf("%s: got %d and %d", name, got, reverse)
+		}
+	}
+}
+
+func TestChangedDatabaseIsDecodedAfterAnyImage(t *testing.T) {
+	const version14, version17 = 0xD10D, 0xD116
+	images := []struct {
+		magic  uint16
+		header []byte
+	}{
+		{version17, nil}, {version17, []byte{0, 0, 0, 0, 0x03}}, {version17, []byte{0, 0, 0, 0, 0x12}},
+		{version17, []byte{0, 0, 0, 0, 0x13, 0, 0}}, {version14, []byte{0, 0, 0, 0, 0x05}}, {version14, []byte{0, 0, 0, 0, 0x07, 0, 0}},
+	}
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 200 {
+		image, want := images[random.IntN(len(images))], random.Uint32()
+		block := slices.Concat([]byte{byte(random.IntN(33)), byte(min(len(image.header), 1) << 4), 0, 0}, image.header)
+		for _, field := range []uint32{random.Uint32(), want, random.Uint32()} {
+			block = binary.NativeEndian.AppendUint32(block, field)
+		}
+		record := walRecord{0: 200, 17: 10}
+		copy(record[recordHeader:], block)
+		if got, ok := record.changedDatabase(image.magic); got != want || !ok {
+			t.Fatalf("%+v: got %d, %v, want %d", image, got, ok, want)
 		}
 	}
 }

@@ -34,9 +34,11 @@ const (
 // errAbandoned means that a crash left a record unfinished, and that the server went on with a new record on the next page.
 var errAbandoned = errors.New("the record was abandoned")
 
-// walRecord is the start of a record: its header, and enough data for the end of a backup, the time of a commit or a truncation.
+// walRecord is the start of a record: its header, and enough data for the end of a backup, the time of a commit, a truncation
+// or the database that it changes.
 type walRecord [recordHeader + 33]byte
 
+func (r *walRecord) length() uint32      { return binary.NativeEndian.Uint32(r[0:]) }
 func (r *walRecord) transaction() uint32 { return binary.NativeEndian.Uint32(r[4:]) }
 func (r *walRecord) previous() uint64    { return binary.NativeEndian.Uint64(r[8:]) }
 func (r *walRecord) is(kind byte) bool   { return r[17] == xlogResource && r[16]&0xF0 == kind }
@@ -253,6 +255,9 @@ func (r *walReader) enterPage(remaining uint64) error {
 	r.position += r.headerSize(r.position)
 	return nil
 }
+
+// pageMagic returns the version of the WAL's format.
+func (r *walReader) pageMagic() uint16 { return binary.NativeEndian.Uint16(r.page[0:]) }
 
 // continuedBytes returns how much of a record remained when the current page began.
 func (r *walReader) continuedBytes() uint64 { return r.lengthAt(16) }
