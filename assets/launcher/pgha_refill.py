@@ -11,7 +11,8 @@ from typing import Any
 
 import pgha_unfinished as unfinished
 from pgha_durable import fsync
-from pgha_rewind import release_unchanged, replace_failed
+from pgha_replay import may_replay
+from pgha_rewind import keep_aside, release_unchanged, replace_failed
 from pgha_transfer import failed_copies, report
 
 logger = logging.getLogger(__name__)
@@ -132,12 +133,14 @@ def install() -> None:
             return bootstrap(self)
         if action == WAIT:
             report_waiting(operation)
+        elif operation == unfinished.REPLAY:  # the other databases are intact, and may have commits that the primary lacks
+            self._async_executor.try_run_async('moving the data aside', keep_aside, args=(self.state_handler, describe(operation)))
         else:
             self._async_executor.try_run_async('moving the data aside', replace_failed, args=(self, describe(operation)))
         return describe(operation)
 
     def start_if_finished(self: Any, *args: Any, **kwargs: Any) -> Any:
-        if unmark_finished(self.data_dir):
+        if unmark_finished(self.data_dir) or not may_replay(self):
             return False
         failed_copies.clear()
         report('problem', '')

@@ -175,13 +175,18 @@ def clean_up_failed(server: Any, aside: str, other_source: bool) -> None:
         time.sleep(1)
 
 
-def keep_data(server: Any, action: str, reason: str) -> None:
-    if action == keep.STAY:
-        report('problem', reason)
-    elif action == keep.MOVE_ASIDE and (aside := move_aside(server, 'aside', reason)):
+def keep_aside(server: Any, reason: str) -> None:
+    if aside := move_aside(server, 'aside', reason):
         with contextlib.suppress(OSError):  # the event names the directory too
             Path(aside, KEPT_MARKER).touch()
             fsync(aside)
+
+
+def keep_data(server: Any, action: str, reason: str) -> None:
+    if action == keep.STAY:
+        report('problem', reason)
+    elif action == keep.MOVE_ASIDE:
+        keep_aside(server, reason)
 
 
 def guarded_rewind(ha: Any, pg_rewind: Any, source: Any) -> bool:
@@ -201,8 +206,10 @@ def guarded_rewind(ha: Any, pg_rewind: Any, source: Any) -> bool:
         facts['no_commits'] = loses_no_commits(server, rewind, fork)
     action, reason = keep.ask(server, keep.HIDDEN_FORK if hidden else keep.DIVERGED, facts)
     if action == keep.DELETE:
-        logger.warning('pgha: pg_rewind cannot find where the restore left timeline %s, so the primary is copied', timeline)
+        logger.warning('pgha: the primary is copied, because %s', reason or 'pg_rewind cannot find where the restore left this timeline')
         return False
+    if action == keep.REPLACE:
+        replace_failed(ha, reason)
     if action != keep.REWIND:
         keep_data(server, action, reason)
         raise NotRewound
@@ -358,7 +365,8 @@ def install() -> None:
             return execute(self, leader)
 
     def clone_and_clean_up(self: Any, member: Any = None, *args: Any, **kwargs: Any) -> Any:
-        started = clone(self, member, *args, **kwargs)
+        result = clone(self, member, *args, **kwargs)
+        started = result and self.state_handler.is_running()  # Patroni does not tell a refused start from a slow one
         aside, source = self.failed_copy
         if started:
             self.failed_copy = '', ''
@@ -367,7 +375,7 @@ def install() -> None:
                 clean_up_failed(self.state_handler, aside, not member or member.name != source)
             except OSError as e:
                 logger.warning('pgha: cannot delete %s: %r', aside, e)
-        return started
+        return result
 
     ha.__init__, ha.clone = init_and_link, clone_and_clean_up
     rewind.execute, rewind.pg_rewind = execute_or_keep, lambda self, source: guarded_rewind(self.ha, pg_rewind, source)

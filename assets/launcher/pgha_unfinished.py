@@ -6,6 +6,8 @@ from pathlib import Path
 from pgha_durable import fsync, sync_file_systems, write_file
 
 INITDB, COPY, REWIND, DELETION, UNKNOWN = 'initdb', 'pg_basebackup', 'pg_rewind', 'deletion', 'operation'
+# A standby has crashed, and cannot repeat its replay (pgha_replay).
+REPLAY = 'replay'
 ATTRIBUTE = 'user.pgha.unfinished'
 # This file in the data directory has the start time of a rewind. It is the only marker that pgha 0.4.0 writes and reads.
 REWIND_START = 'pgha_rewind_started'

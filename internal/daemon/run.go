@@ -44,7 +44,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 			BeforePromote: d.backups.RearchiveBeforePromotion, BeforeStop: d.backups.UnblockShutdown,
 			WasReplica: d.image.Replica, DistrustReason: d.etcd.DistrustReason(), EtcdBlocker: d.etcd.PromotionBlocker,
 			EtcdVerified: d.etcd.IsVerified, ConfigureHeartbeat: d.heartbeatConfigFunc(), OnTrial: d.image.OnTrial,
-			CheckRewind: integrity.NewRewindGuard(d.Node).Answer,
+			CheckRewind: integrity.NewRewindGuard(d.Node).Answer, CheckReplay: integrity.NewReplayGuard(d.Node).Answer,
 		})
 		if err != nil {
 			return err

@@ -82,6 +82,8 @@ type Host struct {
 	BeforePromote, BeforeStop func()
 	// CheckRewind answers the launcher's question what may happen to the local data.
 	CheckRewind func(context.Context, url.Values) (keep.Verdict, error)
+	// CheckReplay says why the stopped standby must not replay its WAL, or returns "".
+	CheckReplay func(context.Context) (obstacle string, err error)
 	// ConfigureHeartbeat configures the heartbeat process. It is nil if there is none.
 	ConfigureHeartbeat func(gate.HeartbeatConfig)
 }

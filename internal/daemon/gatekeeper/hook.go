@@ -145,6 +145,7 @@ func (k *Keeper) serveHook(ctx context.Context) error {
 	mux.HandleFunc("GET /v1/watermark", k.serveWatermark)
 	mux.HandleFunc("GET /v1/wal", k.serveWALCheck)
 	mux.HandleFunc("GET /v1/rewind", k.serveRewindCheck)
+	mux.HandleFunc("GET /v1/replay", k.serveReplayCheck)
 	mux.HandleFunc("POST /v1/stop", func(w http.ResponseWriter, r *http.Request) {
 		err := k.beforeStop(r.Context())
 		k.host.BeforeStop() // PostgreSQL stops once this handler replies

@@ -1,6 +1,7 @@
 package gatekeeper
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 
@@ -15,7 +16,7 @@ func (k *Keeper) serveRewindCheck(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	if r.URL.RawQuery == "" && verdict.Action == keep.MoveAside { // the launcher of pgha 0.5.0 takes every 200 for a rewind
+	if r.URL.RawQuery == "" && verdict.Action != keep.Rewind && verdict.Action != keep.Stay { // the launcher of pgha 0.5.0 takes every 200 for a rewind
 		verdict = keep.Verdict{Action: keep.Stay, Reason: verdict.Reason + "; to move it aside: pgha reinit " + k.n.Config.Name}
 	}
 	if verdict.Action != keep.Stay {
@@ -27,4 +28,18 @@ func (k *Keeper) serveRewindCheck(w http.ResponseWriter, r *http.Request) {
 		text += "; writes wait until then, also those of a repair; " + node.DisableStrictHint
 	}
 	http.Error(w, text, http.StatusConflict)
+}
+
+// serveReplayCheck tells Patroni whether PostgreSQL may start as a standby. With 409 its replay would be wrong, with 202 the check
+// continues, and 503 means that it is not possible now.
+func (k *Keeper) serveReplayCheck(w http.ResponseWriter, r *http.Request) {
+	obstacle, err := k.host.CheckReplay(r.Context())
+	switch {
+	case errors.Is(err, keep.ErrChecking):
+		w.WriteHeader(http.StatusAccepted)
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	case obstacle != "":
+		http.Error(w, obstacle, http.StatusConflict)
+	}
 }

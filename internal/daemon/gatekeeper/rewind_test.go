@@ -26,6 +26,7 @@ func TestRewindCheckStatus(t *testing.T) {
 		{"no verdict", "occasion=diverged", "", errors.New("no quorum"), http.StatusServiceUnavailable},
 		{"a rewind under the launcher of 0.5.0", "", keep.Rewind, nil, http.StatusOK},
 		{"kept data under the launcher of 0.5.0", "", keep.MoveAside, nil, http.StatusConflict},
+		{"a copy under the launcher of 0.5.0", "", keep.Replace, nil, http.StatusConflict},
 	} {
 		k := newKeeper()
 		k.host.CheckRewind = func(context.Context, url.Values) (keep.Verdict, error) {
@@ -35,6 +36,26 @@ func TestRewindCheckStatus(t *testing.T) {
 		k.serveRewindCheck(w, httptest.NewRequest(http.MethodGet, "/v1/rewind?"+tc.query, nil))
 		if w.Code != tc.want || w.Code == http.StatusOK && !strings.HasPrefix(w.Body.String(), string(tc.action)) {
 			t.Errorf("%s: %d %q, want %d", tc.name, w.Code, w.Body, tc.want)
+		}
+	}
+}
+
+// A launcher starts PostgreSQL only after 200.
+func TestReplayCheckStatus(t *testing.T) {
+	for _, tc := range []struct {
+		obstacle string
+		err      error
+		want     int
+	}{
+		{"", nil, http.StatusOK}, {"a copied database", nil, http.StatusConflict},
+		{"", keep.ErrChecking, http.StatusAccepted}, {"", errors.New("no primary"), http.StatusServiceUnavailable},
+	} {
+		k := newKeeper()
+		k.host.CheckReplay = func(context.Context) (string, error) { return tc.obstacle, tc.err }
+		w := httptest.NewRecorder()
+		k.serveReplayCheck(w, httptest.NewRequest(http.MethodGet, "/v1/replay", nil))
+		if w.Code != tc.want {
+			t.Errorf("%+v: got %d", tc, w.Code)
 		}
 	}
 }

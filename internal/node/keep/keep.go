@@ -3,10 +3,12 @@
 // Invariants:
 //
 //   - Data that may have acknowledged rows which the primary lacks is lost only by an operator's command.
-//   - Without such a doubt, nothing is kept: a rejoin on healthy disks is a plain rewind.
+//   - A check that could not finish is such a doubt.
+//   - Without such a doubt, nothing is kept: a rejoin on healthy disks is a plain rewind, or a copy if a rewind would be wrong.
 package keep
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -20,9 +22,9 @@ type Action string
 
 // The values of [Action].
 const (
-	Stay      Action = "stay"  // in place, unchanged
-	MoveAside Action = "aside" // until an operator deletes it
-	Replace   Action = "replace"
+	Stay      Action = "stay"    // in place, unchanged
+	MoveAside Action = "aside"   // until an operator deletes it
+	Replace   Action = "replace" // moved aside until a new copy has started
 	Rewind    Action = "rewind"
 	Delete    Action = "delete"
 )
@@ -32,12 +34,12 @@ type Occasion string
 
 // The values of [Occasion].
 const (
-	Diverged     Occasion = "diverged"      // the node cannot follow the primary without a rewind
-	HiddenFork   Occasion = "hidden-fork"   // like Diverged, but pg_rewind would not find the fork
-	FailedRewind Occasion = "failed-rewind" // [Replace] moves the data aside until a new copy has started
-	Cleanup      Occasion = "cleanup"       // the data is an earlier copy beside the one in use
-	Reinit       Occasion = "reinit"        // a command copies the primary to the node
-	Revert       Occasion = "revert"        // a restore or the rollback of a major upgrade gives up the present state
+	Diverged     Occasion = "diverged"    // the node cannot follow the primary without a rewind
+	HiddenFork   Occasion = "hidden-fork" // like Diverged, but pg_rewind would not find the fork
+	FailedRewind Occasion = "failed-rewind"
+	Cleanup      Occasion = "cleanup" // the data is an earlier copy beside the one in use
+	Reinit       Occasion = "reinit"  // a command copies the primary to the node
+	Revert       Occasion = "revert"  // a restore or the rollback of a major upgrade gives up the present state
 )
 
 // Facts is the complete input of [Decide].
@@ -57,6 +59,10 @@ type Facts struct {
 	LacksChecksums bool
 	// Held means that the primary has lacked rows, or may have, since the node last followed it.
 	Held bool
+	// Unchecked is the error that kept the node's files from being compared with the primary's.
+	Unchecked string
+	// AgainstRewind says why a rewind might not give the node exactly the primary's data.
+	AgainstRewind string
 	// OtherSource means that the data in use was copied from another primary than the one for which this data was given up.
 	OtherSource bool
 }
@@ -64,9 +70,12 @@ type Facts struct {
 // Verdict is the result of [Decide].
 type Verdict struct {
 	Action Action
-	// Reason says why the data is kept. If a command may proceed, it is a warning or empty.
+	// Reason says why the data is kept or replaced. If a command may proceed, it is a warning or empty.
 	Reason string
 }
+
+// ErrChecking means that a fact is still being gathered, and that the question must be repeated.
+var ErrChecking = errors.New("pgha is still checking the data")
 
 // Refusal returns an error if the data must stay.
 func (v Verdict) Refusal() error {
@@ -140,16 +149,16 @@ func decideRejoin(f Facts) Verdict {
 	switch {
 	case f.PrimaryData.NeedsCopy():
 		return f.stayForDamage()
-	case f.Occasion == Diverged && doubt == "":
+	case f.Occasion == Diverged && doubt == "" && f.AgainstRewind == "":
 		return Verdict{Action: Rewind}
 	case f.copyFails():
 		return f.stayForDamage()
 	case doubt != "":
 		return Verdict{MoveAside, doubt}
 	case f.Restored: // the restore has kept the primary's copy
-		return Verdict{Action: Delete}
+		return Verdict{Delete, f.AgainstRewind}
 	}
-	return Verdict{Action: Replace}
+	return Verdict{Replace, f.AgainstRewind}
 }
 
 // doubt says why the node may have acknowledged data that the primary lacks, or returns "".
@@ -163,6 +172,8 @@ func (f Facts) doubt() string {
 		return "the WAL of " + f.Node + " is damaged, so a rewind cannot find all changed pages"
 	case !f.NoCommits && (f.Forced || f.Async && !f.Restored):
 		return f.Node + " may have the only copy of commits that an asynchronous or forced failover lost"
+	case f.Unchecked != "":
+		return "pgha could not check whether the primary has all rows of " + f.Node + api.Paren(f.Unchecked)
 	}
 	return ""
 }

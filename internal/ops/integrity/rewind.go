@@ -17,7 +17,7 @@ import (
 type RewindGuard struct {
 	n       *node.Node
 	mu      sync.Mutex
-	pending *forkComparison
+	pending slowCheck[forkQuestion, forkResult]
 }
 
 // NewRewindGuard returns the guard of a data node.
@@ -59,8 +59,7 @@ func (g *RewindGuard) Answer(ctx context.Context, query url.Values) (keep.Verdic
 			return keep.Verdict{}, err
 		}
 	}
-	isRestored := q.Restored || g.n.World().Restoring != nil
-	if keep.Decide(q.Facts).Action == keep.Rewind && !isRestored && min(q.fork, q.end) != 0 {
+	if keep.Decide(q.Facts).Action == keep.Rewind {
 		if err := g.addComparison(ctx, &q); err != nil {
 			return keep.Verdict{}, err
 		}

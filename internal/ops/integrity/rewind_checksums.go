@@ -23,7 +23,7 @@ func RegisterChecksumsTask(n *node.Node, command func(context.Context, string, .
 
 // addChecksums compares the nodes, which differ while an operator enables checksums on one after the other.
 func (g *RewindGuard) addChecksums(ctx context.Context, q *launcherQuestion) error {
-	ctx, cancel := context.WithTimeout(ctx, forkAnswerTime)
+	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
 	has := func(name string) (bool, error) {
 		member, err := g.n.Member(name)
@@ -33,11 +33,14 @@ func (g *RewindGuard) addChecksums(ctx context.Context, q *launcherQuestion) err
 		return checksumsTask.RunOn(ctx, g.n, member, node.None{})
 	}
 	own, err := has(q.Node)
-	if own || err != nil { // pg_rewind refuses an unreadable pg_control itself
-		return ctx.Err()
+	if err != nil {
+		return fmt.Errorf("find out whether this node has data checksums: %w", err)
+	}
+	if own {
+		return nil
 	}
 	q.LacksChecksums, err = has(q.Primary)
-	if err != nil && !isOlderVersion(err) {
+	if err != nil && !isOlderVersion(err) { // that version cannot compare the files either, which then keeps the data
 		return fmt.Errorf("compare the data checksums with those of the primary: %w", err)
 	}
 	return nil

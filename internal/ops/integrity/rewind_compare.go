@@ -10,8 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"pgha/api"
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/poll"
@@ -21,47 +19,24 @@ import (
 	"pgha/internal/pg/datacheck"
 )
 
-const (
-	// forkAnswerTime is below the 5 s that the launcher waits. A longer comparison continues, and a later question gets its result.
-	forkAnswerTime = 3 * time.Second
-	forkResultTTL  = time.Minute
-	// forkRetryTime outlasts a restart of the primary's daemon. In strict mode, commits wait meanwhile.
-	forkRetryTime  = 20 * time.Second
-	forkStallLimit = 2 * time.Minute
-)
+// forkRetryTime outlasts a restart of the primary's daemon. In strict mode, commits wait meanwhile.
+const forkRetryTime = 20 * time.Second
 
-var truncationsTask = node.Task[truncationsRequest, pgdata.Truncations]{Name: "find-truncations", StallLimit: forkStallLimit}
-
-type truncationsRequest struct {
-	Since uint64 `json:"since"`
+// forkQuestion identifies the checks before a rewind.
+type forkQuestion struct {
+	primary   string
+	timeline  int
+	fork, end uint64 // as in launcherQuestion
+	// isRestored means that the primary has gone back on purpose, so what it lacks is no damage.
+	isRestored bool
 }
 
-// RegisterRewindTask registers the primary's part of the comparison before a rewind.
-func RegisterRewindTask(n *node.Node) {
-	truncationsTask.Register(n, func(ctx context.Context, req truncationsRequest) (pgdata.Truncations, error) {
-		var end uint64
-		err := n.ReadLocalPostgres(ctx, func(conn *pgx.Conn) error {
-			return conn.QueryRow(ctx, "SELECT pg_current_wal_flush_lsn() - '0/0'").Scan(&end)
-		})
-		if err != nil {
-			return nil, err
-		}
-		return pgdata.FindTruncations(ctx, n.Config.Postgres.DataDir, req.Since, end)
-	})
-}
-
-// forkComparison looks for damage on the primary that a rewind would bring to this stopped node.
-type forkComparison struct {
-	primary   cluster.Member
-	fork, end uint64
-	done      chan struct{} // guards the following fields
-
-	ended  time.Time
-	losses []datacheck.Finding
-	// isUnexplained means that files are shorter, and that the primary's catalogs or WAL could not be read.
-	isUnexplained bool
-	// silence is set if the primary's pgha does not answer.
-	silence error
+// forkResult is what the checks before a rewind have found.
+type forkResult struct {
+	losses        []datacheck.Finding // on the primary
+	againstRewind string              // as in keep.Facts
+	// failure is set if the checks are incomplete, and silence too if that is because the primary's pgha does not answer.
+	failure, silence error
 }
 
 // addComparison stores what the primary has lost as its damage, and updates the facts.
@@ -70,115 +45,180 @@ func (g *RewindGuard) addComparison(ctx context.Context, q *launcherQuestion) er
 	if err != nil {
 		return err
 	}
-	c, fork := g.pending, min(q.fork, q.end)
-	if c == nil || c.primary.Name != q.Primary || c.fork != fork || c.isOutdated() {
-		c = &forkComparison{primary: primary, fork: fork, end: q.end, done: make(chan struct{})}
-		g.pending = c
-		go c.run(context.WithoutCancel(ctx), g.n)
+	question := forkQuestion{primary: q.Primary, timeline: q.timeline, fork: q.fork, end: q.end}
+	question.isRestored = q.Restored || g.n.World().Restoring != nil
+	c := forkComparison{forkQuestion: question, n: g.n, member: primary, retryTime: forkRetryTime}
+	result, err := g.pending.await(ctx, question, c.run)
+	if err != nil {
+		return err
 	}
-	select {
-	case <-c.done:
-	case <-time.After(forkAnswerTime):
-		return errors.New("pgha compares the files with those of the primary")
+	if result.silence != nil {
+		return fmt.Errorf("the files must be compared with those of the primary (pgha doctor tests the path to it): %w", result.silence)
 	}
-	g.pending = nil
-	if c.silence != nil {
-		return fmt.Errorf("the files must be compared with those of the primary (pgha doctor tests the path to it): %w", c.silence)
+	q.AgainstRewind = result.againstRewind
+	if result.failure != nil {
+		q.Unchecked = api.OneLine(result.failure.Error())
 	}
-	q.Held = c.isUnexplained
-	if len(c.losses) == 0 {
+	if len(result.losses) == 0 {
 		return nil
 	}
 	return updateNode(ctx, g.n, q.Primary, func(state *api.DataState) {
 		all := datacheck.Findings{}
-		all.Add(slices.Concat(state.Damage, c.losses)...)
+		all.Add(slices.Concat(state.Damage, result.losses)...)
 		state.Damage = all[q.Primary]
 		q.PrimaryData = *state
 	})
 }
 
-func (c *forkComparison) isOutdated() bool {
-	select {
-	case <-c.done:
-		return time.Since(c.ended) > forkResultTTL
-	default:
-		return false
-	}
+// forkComparison looks for what a rewind would do wrong on this stopped node: bring the primary's damage, or replay a database copy.
+type forkComparison struct {
+	forkQuestion
+	n         *node.Node
+	member    cluster.Member // the primary
+	retryTime time.Duration
 }
 
-func (c *forkComparison) run(ctx context.Context, n *node.Node) {
-	defer close(c.done)
+func (c forkComparison) run(ctx context.Context) forkResult {
 	started := time.Now()
-	attempt := func(ctx context.Context) error { return c.findLosses(ctx, n) }
-	err := stall.Run(ctx, forkStallLimit, attempt)
-	for err != nil && time.Since(started) < forkRetryTime && poll.Sleep(ctx, time.Second) {
-		err = stall.Run(ctx, forkStallLimit, attempt)
+	result := c.attempt(ctx)
+	for result.failure != nil && time.Since(started) < c.retryTime && poll.Sleep(ctx, time.Second) {
+		result = c.attempt(ctx)
 	}
-	c.ended = time.Now()
-	if err != nil {
-		n.Log.Warn("cannot compare the files with those of the primary", "err", err)
-		return
+	if result.failure != nil {
+		c.n.Log.Warn("cannot compare the files with those of the primary", "err", result.failure)
+	} else {
+		c.n.Log.Info("compared the files with those of the primary", "damaged", len(result.losses), "took", time.Since(started))
 	}
-	n.Log.Info("compared the files with those of the primary", "damaged", len(c.losses), "took", c.ended.Sub(started))
+	return result
 }
 
-func (c *forkComparison) findLosses(ctx context.Context, n *node.Node) error {
-	d := datacheck.Diverged{DataDir: n.Config.Postgres.DataDir, Major: n.Config.PGMajor(), Fork: c.fork, Primary: CopyOn(n, c.primary)}
-	if _, err := os.Lstat(filepath.Join(d.DataDir, "backup_label")); err == nil { // the files belong to no single WAL position
-		return nil
+// attempt waits for as long as a check advances. That includes the checkpoint with which the primary confirms a difference.
+func (c forkComparison) attempt(ctx context.Context) (result forkResult) {
+	if silence := c.findSilence(ctx); silence != nil {
+		return forkResult{failure: silence, silence: silence}
 	}
-	probe := func(ctx context.Context) error {
-		_, err := d.Primary.Probe(ctx, datacheck.ProbeRequest{})
+	limited, cancel := c.n.WhileWorking(ctx, forkStallLimit, c.primary)
+	defer cancel()
+	err := c.check(limited, &result)
+	if err != nil {
+		result.failure = stall.Explain(limited, err)
+		result.silence = c.findSilence(ctx)
+	}
+	return result
+}
+
+// findSilence returns an error unless the primary's pgha answers.
+func (c forkComparison) findSilence(ctx context.Context) error {
+	err := stall.Run(ctx, forkStallLimit, func(ctx context.Context) error {
+		_, err := probeTask.RunOn(ctx, c.n, c.member, datacheck.ProbeRequest{})
 		return err
-	}
-	c.silence = probe(ctx)
-	if isOlderVersion(c.silence) {
-		c.silence = nil
-		return nil
-	}
-	if c.silence != nil {
-		return c.silence
-	}
-	shorter, err := d.FindShorter(ctx)
-	if err == nil {
-		c.losses, err = d.Confirm(ctx, shorter, func() (pgdata.Truncations, error) {
-			return truncationsTask.RunOn(ctx, n, c.primary, truncationsRequest{Since: c.fork})
-		})
-	}
+	})
 	if isOlderVersion(err) {
-		c.isUnexplained = false
 		return nil
 	}
-	c.isUnexplained = err != nil && len(shorter) > 0
-	// Without a sign of damage, a primary that refuses sessions must not delay the rejoin.
-	copiedErr := c.compareCopiedFiles(ctx, d)
-	if copiedErr != nil && !isOlderVersion(copiedErr) {
-		n.Log.Warn("cannot compare pg_xact and pg_filenode.map with those of the primary", "err", copiedErr)
-	}
-	if err != nil || copiedErr != nil { // the primary may have fallen silent meanwhile, and the stall may have ended ctx
-		c.silence = stall.Run(context.WithoutCancel(ctx), forkStallLimit, probe)
-	}
-	return cmp.Or(c.silence, err)
-}
-
-// compareCopiedFiles adds the damage in the files that a rewind copies whole.
-func (c *forkComparison) compareCopiedFiles(ctx context.Context, d datacheck.Diverged) error {
-	maps, err := d.FindInvalidMaps(ctx)
-	if err != nil {
-		return err
-	}
-	c.losses = append(c.losses, maps...)
-	firstDiverged, err := pgdata.FindOldestEnded(ctx, d.DataDir, c.fork, c.end)
-	if err != nil {
-		return err
-	}
-	commits, err := d.FindLostCommits(ctx, firstDiverged)
-	c.losses = append(c.losses, commits...)
 	return err
 }
 
-// isOlderVersion reports whether the primary does not know a task.
-func isOlderVersion(err error) bool {
-	refusal, ok := errors.AsType[*cluster.Error](err)
-	return ok && refusal.Code == cluster.CodeBadRequest
+func (c forkComparison) check(ctx context.Context, result *forkResult) error {
+	dataDir := c.n.Config.Postgres.DataDir
+	if _, err := os.Lstat(filepath.Join(dataDir, "backup_label")); err == nil {
+		result.againstRewind = "the last rewind or copy has never started, so its files belong to no single moment"
+		return nil
+	}
+	fork, err := c.findFork(ctx)
+	if err != nil {
+		return fmt.Errorf("find where the two nodes have diverged: %w", err)
+	}
+	if !c.isRestored {
+		d := datacheck.Diverged{DataDir: dataDir, Major: c.n.Config.PGMajor(), Fork: fork, Primary: CopyOn(c.n, c.member)}
+		shorter, shorterErr := c.findShorterFiles(ctx, d)
+		whole, wholeErr := c.compareWholeFiles(ctx, d)
+		isOwnDamage := func(f datacheck.Finding) bool { return f.Fault == datacheck.ForeignPages }
+		result.losses = slices.DeleteFunc(slices.Concat(shorter, whole), isOwnDamage)
+		if err := cmp.Or(shorterErr, wholeErr); err != nil {
+			return err
+		}
+		if i := slices.IndexFunc(shorter, isOwnDamage); i >= 0 {
+			result.againstRewind = "a rewind would not repair this node's damage in " + api.Printable(shorter[i].Subject())
+			return nil
+		}
+	}
+	result.againstRewind, err = c.findDatabaseCopy(ctx, fork)
+	return err
+}
+
+// findFork returns the position up to which both nodes have the same WAL. The launcher knows it only if the primary has followed
+// this node's timeline, which it has not after an abandoned promotion.
+func (c forkComparison) findFork(ctx context.Context) (uint64, error) {
+	if c.end == 0 {
+		return 0, errors.New("the end of this node's WAL is unknown")
+	}
+	if c.fork != 0 {
+		return min(c.fork, c.end), nil
+	}
+	ours, err := pgdata.ReadTimelines(c.n.Config.Postgres.DataDir, c.timeline)
+	if err != nil {
+		return 0, err
+	}
+	theirs, err := timelinesTask.RunOn(ctx, c.n, c.member, node.None{})
+	if err != nil {
+		return 0, err
+	}
+	fork := pgdata.FindFork(ours, theirs)
+	if fork == 0 {
+		return 0, errors.New("they have no timeline in common")
+	}
+	return min(fork, c.end), nil
+}
+
+// findShorterFiles returns the damage in the files that a rewind cuts to the primary's size.
+func (c forkComparison) findShorterFiles(ctx context.Context, d datacheck.Diverged) ([]datacheck.Finding, error) {
+	shorter, err := d.FindShorter(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return d.Confirm(ctx, shorter, func() (pgdata.Truncations, error) {
+		found, err := truncationsTask.RunOn(ctx, c.n, c.member, truncationsRequest{Since: d.Fork})
+		if err != nil {
+			return nil, fmt.Errorf("the primary's WAL since the failover is not available: %w", err)
+		}
+		return found, nil
+	})
+}
+
+// compareWholeFiles returns the damage in the files that a rewind copies whole.
+func (c forkComparison) compareWholeFiles(ctx context.Context, d datacheck.Diverged) ([]datacheck.Finding, error) {
+	maps, err := d.FindInvalidMaps(ctx)
+	if err != nil {
+		return nil, err
+	}
+	firstDiverged, err := pgdata.FindOldestEnded(ctx, d.DataDir, d.Fork, c.end)
+	if err != nil {
+		return maps, err
+	}
+	commits, err := d.FindLostCommits(ctx, firstDiverged)
+	return slices.Concat(maps, commits), err
+}
+
+// findDatabaseCopy returns the reason against a rewind if either node may have copied a database since the fork: see
+// [pgdata.CopySearch]. This node's own WAL counts because pg_rewind misses the changes in a database that was moved away and back.
+// WAL that cannot be read casts no doubt on the primary's data, so it is a reason to copy that data, and no failure.
+func (c forkComparison) findDatabaseCopy(ctx context.Context, fork uint64) (string, error) {
+	const unknown = "pgha could not check whether a rewind would give this node exactly the primary's data"
+	own := pgdata.CopiesSince(fork)
+	if fork < c.end {
+		if err := own.ReadAll(ctx, c.n.Config.Postgres.DataDir); err != nil {
+			return unknown + api.Paren(err.Error()), context.Cause(ctx)
+		}
+	}
+	theirs, err := continueOn(ctx, c.n, c.member, pgdata.CopiesSince(fork))
+	switch {
+	case err != nil:
+		return "", err
+	case theirs.Unreadable != "":
+		return unknown + api.Paren("on the primary: "+theirs.Unreadable), nil
+	case own.HasCopy(), theirs.Search.HasCopy():
+		return "a database was copied or moved since this node last followed the primary, and a rewind could give it wrong rows", nil
+	}
+	return "", nil
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/pgdata"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -29,6 +30,7 @@ func TestRewindGuardKeepsDoubtfulData(t *testing.T) {
 	primary := cluster.Member{Name: "n1"}
 	n.SetWorld(node.World{Members: []cluster.Member{primary, {Name: "n2"}}, Data: states{}})
 	testetcd.Put(t, c, patroni.Prefix(n.Config.Cluster)+patroni.KeyLeader, primary.Name)
+	checksumsTask.Register(n, func(context.Context, node.None) (bool, error) { return true, nil })
 	setPrimaryData := func(state api.DataState) {
 		_, revision, err := storedRecords(n).Fetch(t.Context())
 		must.Succeed(t, err)
@@ -36,29 +38,36 @@ func TestRewindGuardKeepsDoubtfulData(t *testing.T) {
 		must.Succeed(t, storedRecords(n).Put(t.Context(), records, revision, nil))
 	}
 	// Each question goes to a new guard, as after a restart of the daemon. Its comparison of the files has just ended.
-	expect := func(when string, result forkComparison, want keep.Action) {
+	expect := func(when string, result forkResult, want keep.Action) {
 		t.Helper()
-		result.primary, result.fork = primary, 5
-		result.ended, result.done = time.Now(), make(chan struct{})
-		close(result.done)
-		g := &RewindGuard{n: n, pending: &result}
+		ended := &checkRun[forkQuestion, forkResult]{
+			question: forkQuestion{primary: primary.Name, fork: 5, end: 9}, result: result, ended: time.Now(), done: make(chan struct{}),
+		}
+		close(ended.done)
+		g := &RewindGuard{n: n}
+		g.pending.running = ended
 		if got, err := g.Answer(t.Context(), url.Values{"fork": {"5"}, "end": {"9"}}); got.Action != want {
 			t.Fatalf("%s: %+v, %v, want %q", when, got, err, want)
 		}
 	}
-	expect("without damage", forkComparison{}, keep.Rewind)
-	expect("with a silent primary", forkComparison{silence: node.ErrUnresponsive}, "")
+	expect("without damage", forkResult{}, keep.Rewind)
+	expect("with a silent primary", forkResult{silence: node.ErrUnresponsive}, "")
 
 	setPrimaryData(api.DataState{Damage: []datacheck.Finding{{Node: primary.Name, Fault: datacheck.MissingFile}}})
-	expect("with a damaged primary", forkComparison{}, keep.Stay)
+	expect("with a damaged primary", forkResult{}, keep.Stay)
 	setPrimaryData(api.DataState{})
-	expect("after its repair", forkComparison{}, keep.MoveAside)
+	expect("after its repair", forkResult{}, keep.MoveAside)
 
 	must.Succeed(t, os.WriteFile(heldFile(n), nil, 0o600))
-	expect("with an unreadable record", forkComparison{}, keep.MoveAside)
+	expect("with an unreadable record", forkResult{}, keep.MoveAside)
 	must.Succeed(t, os.WriteFile(heldFile(n), []byte(`{"timeline":7}`), 0o600))
-	expect("with the record of an earlier copy", forkComparison{}, keep.Rewind)
-	expect("with unexplained shorter files", forkComparison{isUnexplained: true}, keep.MoveAside)
+	expect("with the record of an earlier copy", forkResult{}, keep.Rewind)
+	expect("with a comparison that has failed", forkResult{failure: errors.New("no session")}, keep.MoveAside)
+	expect("with a copied database", forkResult{againstRewind: "a copy"}, keep.Replace)
+	expect("when a later comparison succeeds", forkResult{}, keep.Rewind)
+
+	checksumsTask.Register(n, func(context.Context, node.None) (bool, error) { return false, errors.New("no pg_controldata") })
+	expect("with unknown checksums", forkResult{}, "")
 }
 
 func TestPrimaryFallsSilentDuringComparison(t *testing.T) {
@@ -76,9 +85,46 @@ func TestPrimaryFallsSilentDuringComparison(t *testing.T) {
 			answer = silence
 			return nil, errors.New("the request has failed")
 		})
-		c := forkComparison{primary: cluster.Member{Name: "n1"}}
-		if err := c.findLosses(t.Context(), n); err == nil || !errors.Is(c.silence, silence) {
-			t.Errorf("got %v with the silence %v, want the silence %v", err, c.silence, silence)
+		c := forkComparison{forkQuestion: forkQuestion{primary: "n1", fork: 5, end: 5}, n: n, member: cluster.Member{Name: "n1"}}
+		if got := c.run(t.Context()); got.failure == nil || !errors.Is(got.silence, silence) {
+			t.Errorf("got %+v, want a failure with the silence %v", got, silence)
+		}
+	}
+}
+
+// The tasks of the primary are those of the node itself here.
+func TestComparisonPassesOnlyIfItFinishes(t *testing.T) {
+	refusal := cluster.Errorf(cluster.CodeBadRequest, "no such task")
+	restored := forkQuestion{primary: "n1", fork: 5, end: 5, isRestored: true}
+	for name, c := range map[string]struct {
+		question              forkQuestion
+		copies                copiesResult
+		copiesErr             error
+		hasLabel              bool
+		fails, forbidsARewind bool
+	}{
+		"nothing was copied": {question: restored},
+		"a copy":             {question: restored, copies: copiesResult{Search: pgdata.CopySearch{Wrong: []uint32{7}}}, forbidsARewind: true},
+		"missing WAL":        {question: restored, copies: copiesResult{Unreadable: "no segment"}, forbidsARewind: true},
+		"an older primary":   {question: restored, copiesErr: refusal, forbidsARewind: true},
+		"a failed search":    {question: restored, copiesErr: errors.New("no memory"), fails: true},
+		"an unstarted copy":  {question: restored, hasLabel: true, forbidsARewind: true},
+		"unreadable own WAL": {question: forkQuestion{primary: "n1", fork: 5, end: 9, isRestored: true}, forbidsARewind: true},
+		"an unknown end":     {question: forkQuestion{primary: "n1", isRestored: true}, fails: true},
+		"an unknown fork":    {question: forkQuestion{primary: "n1", timeline: 2, end: 5, isRestored: true}, fails: true},
+		"no session":         {question: forkQuestion{primary: "n1", fork: 5, end: 5}, fails: true},
+	} {
+		n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+		n.Config.Postgres.DataDir = t.TempDir()
+		if c.hasLabel {
+			must.Succeed(t, os.WriteFile(filepath.Join(n.Config.Postgres.DataDir, "backup_label"), nil, 0o600))
+		}
+		probeTask.Register(n, func(context.Context, datacheck.ProbeRequest) ([]datacheck.Contents, error) { return nil, nil })
+		timelinesTask.Register(n, func(context.Context, node.None) ([]pgdata.Timeline, error) { return []pgdata.Timeline{{ID: 7}}, nil })
+		copiesTask.Register(n, func(context.Context, pgdata.CopySearch) (copiesResult, error) { return c.copies, c.copiesErr })
+		got := forkComparison{forkQuestion: c.question, n: n, member: cluster.Member{Name: "n1"}}.run(t.Context())
+		if (got.failure != nil) != c.fails || (got.againstRewind != "") != c.forbidsARewind || got.silence != nil {
+			t.Errorf("%s: got %+v", name, got)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func Feature(n *node.Node, local *programs.Manager, runner *ops.Runner, primaryT
 		},
 		Endpoints: []node.Endpoint{node.Operator.Allow("GET /v1/packages", node.Replies(n, listPackages))},
 		Tasks: func() {
-			integrity.RegisterRewindTask(n)
+			integrity.RegisterRewindTasks(n)
 			integrity.RegisterChecksumsTask(n, local.DatabaseCommand)
 			PackagesTask.Register(n,
 				func(ctx context.Context, _ node.None) (api.PackagesReport, error) { return local.Packages(ctx) })

@@ -47,14 +47,22 @@ func (s *scanner) confirmMissingFiles(ctx context.Context, failure error) error 
 }
 
 func (s *scanner) confirmLosses(ctx context.Context) error {
+	var onOthers []Finding
 	for _, l := range s.losses {
 		confirmed, err := l.check(ctx, s.Paced)
 		if err != nil {
 			return err
 		}
-		s.found.Add(confirmed...)
+		if l.lacks.Name == s.Self.Name {
+			s.found.Add(confirmed...)
+		} else {
+			onOthers = append(onOthers, confirmed...)
+		}
 	}
-	return nil
+	self := longerCopy{name: s.Self.Name, dataDir: s.DataDir, tablespaceDir: s.server.tablespaceDir, server: s.Self}
+	attributed, err := self.attribute(ctx, onOthers)
+	s.found.Add(attributed...)
+	return err
 }
 
 func (s *scanner) confirmInvalid(ctx context.Context) error {

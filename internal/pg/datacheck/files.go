@@ -62,22 +62,26 @@ func parseRelationFile(name string) (relationFile, bool) {
 // walkRelationFiles visits the files of all relations, in the order of their paths.
 // tablespaceDir is this server's directory within each tablespace.
 func walkRelationFiles(dataDir, tablespaceDir string, visit func(relationFile) error) error {
-	walkDatabase := func(dir string) error {
+	return forEachDatabaseDir(dataDir, tablespaceDir, func(dir string) error {
 		return forEachEntry(dataDir, dir, func(name string) error {
 			if f, ok := parseRelationFile(name); ok {
 				return visit(f)
 			}
 			return nil
 		})
-	}
-	if err := forEachOID(dataDir, "base", walkDatabase); err != nil {
+	})
+}
+
+// forEachDatabaseDir visits the directories that hold the files of relations, including that of the shared catalogs.
+func forEachDatabaseDir(dataDir, tablespaceDir string, visit func(dir string) error) error {
+	if err := forEachOID(dataDir, "base", visit); err != nil {
 		return err
 	}
-	if err := walkDatabase("global"); err != nil {
+	if err := visit("global"); err != nil {
 		return err
 	}
 	return forEachOID(dataDir, "pg_tblspc", func(link string) error {
-		return forEachOID(dataDir, path.Join(link, tablespaceDir), walkDatabase)
+		return forEachOID(dataDir, path.Join(link, tablespaceDir), visit)
 	})
 }
 

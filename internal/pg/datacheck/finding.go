@@ -22,6 +22,8 @@ const (
 	LostCommits        Fault = "lost_commits"
 	// ConflictingCommits is a finding of all copies, because nothing shows which of them is wrong.
 	ConflictingCommits Fault = "conflicting_commits"
+	// ForeignPages are in a database that was copied wrongly from its template.
+	ForeignPages Fault = "foreign_pages"
 )
 
 // Finding is the first damage that was found in one file of one copy.
@@ -36,9 +38,9 @@ type Finding struct {
 	Relation
 }
 
-// IsLoss reports whether something is missing. A copy or a backup of the node would succeed, and lack it too.
+// IsLoss reports whether a copy or a backup of the node would succeed, and have the same damage. That is so if something is missing.
 func (f Finding) IsLoss() bool {
-	return f.lacksPages() || f.IsInCommits() || f.Fault == InvalidFilenodeMap
+	return f.lacksPages() || f.IsInCommits() || f.Fault == InvalidFilenodeMap || f.Fault == ForeignPages
 }
 
 // SpreadsThroughWAL reports whether a primary with this damage writes WAL that destroys rows in an intact copy. It reuses missing
@@ -81,6 +83,8 @@ func (f Finding) String() string {
 		return fmt.Sprintf("%s: pages of %s are missing or zeroed, starting with page %d", f.Subject(), f.File, f.From)
 	case MissingFile:
 		return fmt.Sprintf("%s: %s is missing or emptied", f.Subject(), f.File)
+	case ForeignPages:
+		return fmt.Sprintf("%s: %s has rows of another database, starting with page %d", f.Subject(), f.File, f.From)
 	case InvalidFilenodeMap:
 		return f.Subject() + ": its checksum is wrong"
 	case LostCommits:

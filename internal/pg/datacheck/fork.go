@@ -54,6 +54,15 @@ func (d Diverged) FindShorter(ctx context.Context) (shorter []Finding, err error
 }
 
 func (d Diverged) walk(visit func(relationFile) error) error {
+	tablespaceDir, err := d.findTablespaceDir()
+	if err != nil {
+		return err
+	}
+	return walkRelationFiles(d.DataDir, tablespaceDir, visit)
+}
+
+// findTablespaceDir returns the name of this node's directory within each tablespace.
+func (d Diverged) findTablespaceDir() (string, error) {
 	prefix := fmt.Sprintf("PG_%d_", d.Major)
 	tablespaceDir := prefix
 	err := forEachOID(d.DataDir, "pg_tblspc", func(link string) error {
@@ -64,10 +73,7 @@ func (d Diverged) walk(visit func(relationFile) error) error {
 			return nil
 		})
 	})
-	if err != nil {
-		return err
-	}
-	return walkRelationFiles(d.DataDir, tablespaceDir, visit)
+	return tablespaceDir, err
 }
 
 // listLoggedFiles returns the segments of all main forks, except those of unlogged relations.
@@ -87,11 +93,10 @@ func (d Diverged) listLoggedFiles() (files []Range, err error) {
 
 // Confirm returns those results of [Diverged.FindShorter] that are damage. The primary's catalogs explain dropped and rewritten
 // relations. Only for the rest it calls readWAL, which returns the primary's truncations since the fork.
-// PostgreSQL changes both before it shortens a file, so concurrent statements cause no finding.
+// PostgreSQL changes both before it shortens a file, so concurrent statements cause no finding. An error leaves a partial result.
+// A finding of [ForeignPages] is about this node, and all others are about the primary.
 func (d Diverged) Confirm(ctx context.Context, shorter []Finding, readWAL func() (pgdata.Truncations, error)) ([]Finding, error) {
 	losses, err := keepReplicated(ctx, shorter, d.Primary)
-	// A database that allows no connections cannot say what it has dropped.
-	losses = slices.DeleteFunc(losses, func(f Finding) bool { return f.Name == "" })
 	if err != nil || len(losses) == 0 {
 		return nil, err
 	}
@@ -99,7 +104,18 @@ func (d Diverged) Confirm(ctx context.Context, shorter []Finding, readWAL func()
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(losses, func(f Finding) bool { return decideExplained(f, truncations) }), nil
+	losses = slices.DeleteFunc(losses, func(f Finding) bool { return decideExplained(f, truncations) })
+	tablespaceDir, err := d.findTablespaceDir()
+	if err != nil {
+		return nil, err
+	}
+	local := longerCopy{name: d.local().Name, dataDir: d.DataDir, tablespaceDir: tablespaceDir, server: d.Primary}
+	losses, err = local.attribute(ctx, losses)
+	isUnnamed := func(f Finding) bool { return f.Name == "" }
+	if i := slices.IndexFunc(losses, isUnnamed); i >= 0 {
+		err = fmt.Errorf("the database %s allows no connections, and so cannot say which tables it has dropped", losses[i].Database)
+	}
+	return slices.DeleteFunc(losses, isUnnamed), err
 }
 
 // decideExplained reports whether a truncation has removed all pages that a file lacks.

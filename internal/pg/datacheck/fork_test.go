@@ -63,6 +63,13 @@ func TestDivergedFindsOnlyLosses(t *testing.T) {
 	must.Succeed(t, os.Truncate(paths["vacuumed"], pageSize))
 	must.Succeed(t, os.Remove(paths["deleted"]))
 	check(true, "public.cut", "public.deleted", "public.vacuumed")
+	promoted.SQL(t, "postgres", "ALTER DATABASE app ALLOW_CONNECTIONS false")
+	shorter, err := d.FindShorter(t.Context())
+	must.Succeed(t, err)
+	if _, err := d.Confirm(t.Context(), shorter, func() (pgdata.Truncations, error) { return nil, nil }); err == nil {
+		t.Error("the shorter files of a closed database have passed")
+	}
+	promoted.SQL(t, "postgres", "ALTER DATABASE app ALLOW_CONNECTIONS true")
 
 	padding := number("pg_switch_wal() - '0/0'")
 	for _, c := range []struct {
@@ -93,6 +100,7 @@ func TestDivergedComparesCopiedFiles(t *testing.T) {
 	_, err = open.Exec(t.Context(), "COMMIT")
 	must.Succeed(t, err)
 	must.Succeed(t, open.Close(t.Context()))
+	p.sql(t, "BEGIN", "CREATE TABLE prepared ()", "PREPARE TRANSACTION 'late'", "COMMIT PREPARED 'late'")
 	p.sql(t, "BEGIN", "CREATE TABLE aborted ()", "ROLLBACK", "CHECKPOINT")
 	fork, err := pgdata.ParseLSN(promoted.SQL(t, "app", "SELECT pg_last_wal_replay_lsn()"))
 	must.Succeed(t, err)

@@ -38,14 +38,14 @@ type Scan struct {
 // scanner is a running [Scan]. Its lists are emptied whenever they reach batchSize.
 type scanner struct {
 	Scan
-	reader    *reader
-	checksums bool
-	files     []Range // whole files that the other copies should have
-	holes     []Range // zeroed pages, which the other copies should not have
-	invalid   []Finding
-	losses    []suspectedLosses
-	found     Findings
-	saved     time.Time
+	reader  *reader
+	server  Server
+	files   []Range // whole files that the other copies should have
+	holes   []Range // zeroed pages, which the other copies should not have
+	invalid []Finding
+	losses  []suspectedLosses
+	found   Findings
+	saved   time.Time
 }
 
 // Run returns the confirmed findings. They hold only if no server has changed meanwhile: see [Copy.RequireUnchanged].
@@ -59,7 +59,7 @@ func (s Scan) Run(ctx context.Context) (Findings, error) {
 		return nil, err
 	}
 	defer r.close()
-	running := &scanner{Scan: s, reader: r, checksums: server.Checksums, found: Findings{}, saved: time.Now()}
+	running := &scanner{Scan: s, reader: r, server: server, found: Findings{}, saved: time.Now()}
 	err = walkRelationFiles(s.DataDir, server.tablespaceDir, func(f relationFile) error { return running.visit(ctx, f) })
 	if err != nil {
 		return nil, err
@@ -164,7 +164,7 @@ func (s *scanner) readFile(ctx context.Context, f relationFile) (damage *Finding
 	for failures := 0; err == nil; {
 		isValid := true
 		err = s.reader.read(ctx, rest, func(number int64, p *page) bool {
-			isValid = p.isValid(f.segment*pagesPerSegment+uint32(number), s.checksums)
+			isValid = p.isValid(f.segment*pagesPerSegment+uint32(number), s.server.Checksums)
 			if p.isZero() {
 				holes = addPage(holes, f.path, number)
 			}

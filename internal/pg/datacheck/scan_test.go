@@ -56,6 +56,7 @@ func TestScan(t *testing.T) {
 	t.Run("a damaged filenode map", func(t *testing.T) { testInvalidFilenodeMap(t, p) })
 	t.Run("lost commits", func(t *testing.T) { testLostCommits(t, p) })
 	t.Run("a failing checkpoint", func(t *testing.T) { testFailingCheckpoint(t, p) })
+	t.Run("rows of a template", func(t *testing.T) { testForeignPages(t, p) })
 	t.Run("a loss on the primary lasts", func(t *testing.T) { testLastingLoss(t, p) })
 }
 
@@ -121,6 +122,31 @@ func testReplicaBehind(t *testing.T, p *pair) {
 	if !isConfirming {
 		t.Fatal("the difference was not noticed")
 	}
+}
+
+// The replica gets the files that a wrong replay of the copy would leave. The primary then has fewer pages, and is intact.
+func testForeignPages(t *testing.T, p *pair) {
+	primary := p.servers["primary"]
+	p.sql(t, "CREATE DATABASE model")
+	primary.SQL(t, "model", "CREATE TABLE items AS SELECT generate_series(1, 1000) id", "CREATE INDEX ON items (id)")
+	p.sql(t, "CREATE DATABASE shop TEMPLATE model")
+	primary.SQL(t, "model", "INSERT INTO items SELECT generate_series(1001, 5000)", "VACUUM FREEZE items")
+	must.Succeed(t, Checkpoint(t.Context(), p.copies))
+	file := func(node, database, relation string) string {
+		return p.dataDir(node) + "/" + primary.SQL(t, database, "SELECT pg_relation_filepath('"+relation+"')")
+	}
+	// The template has the pages that the primary loses here too, but their rows are older than the copy.
+	whileDamaged(t, file("primary", "shop", "items"), truncateTo(2*pageSize), func() {
+		requireFindings(t, p.scan(t, true), "primary shop table public.items missing_pages@2")
+	})
+	for _, relation := range []string{"items", "items_id_idx"} {
+		later, err := os.ReadFile(file("replica", "model", relation))
+		must.Succeed(t, err)
+		must.Succeed(t, os.WriteFile(file("replica", "shop", relation), later, 0o600))
+	}
+	requireFindings(t, p.scan(t, true),
+		"replica shop table public.items foreign_pages@5", "replica shop index public.items_id_idx foreign_pages@5")
+	p.sql(t, "DROP DATABASE shop", "DROP DATABASE model")
 }
 
 func testMissingLoginFile(t *testing.T, p *pair) {

@@ -63,7 +63,7 @@ case('failed, restored', outcome='failed', reason='at restore point "x"')
 case('restored to before a promotion', later=([3, 300, 'before 2021-01-01'],))
 case('interrupted', outcome='interrupted')
 
-for answer in ((200, 'rewind'), (200, 'aside why'), (200, 'delete'), (200, 'unknown'), (409, 'why'), (503, 'why')):
+for answer in ((200, 'rewind'), (200, 'aside why'), (200, 'replace why'), (200, 'delete'), (200, 'unknown'), (409, 'why'), (503, 'why')):
     ask_daemon = Mock(return_value=answer)
     case('%d %s' % answer, sync=False, keep_below=12, reason='before 2021-01-01')
 print(ask_daemon.call_args[0][1].decode())
@@ -85,9 +85,44 @@ func TestLauncherKeepsDivergedData(t *testing.T) {
 		"\nfailed, restored: rewind\n",
 		"\nrestored to before a promotion:\n",
 		"\n200 rewind: rewind data\n", "\n200 aside why: data.aside\n", "\n200 delete:\n",
-		"\n200 unknown: data\n", "\n409 why: data\n", "\n503 why: data\n",
+		"\n200 replace why: data.failed\n", "\n200 unknown: data\n", "\n409 why: data\n", "\n503 why: data\n",
 		"\n/v1/rewind?occasion=diverged&timeline=2&fork=500&end=900&standby=1&restored=1&asynchronous=1&forced=1\n",
 		"\ninterrupted: rewind data damaged\n")
+}
+
+// replayingNode asks a stub of the daemon before each start.
+const replayingNode = `
+import os, tempfile
+from pathlib import Path
+from unittest.mock import Mock
+import pgha_replay, pgha_unfinished
+
+def case(name, answers, state='in archive recovery', label='', runs=False):
+    global ask_daemon
+    data = Path(tempfile.mkdtemp(dir=sys.argv[1]), 'data')
+    data.mkdir()
+    (data / 'PG_VERSION').touch()
+    if label:
+        (data / 'backup_label').write_text('START WAL LOCATION: 0/1\nBACKUP METHOD: %s\n' % label)
+    ask_daemon = Mock(side_effect=[(status, 'why') for status in answers])
+    server = Mock(data_dir=str(data), controldata=lambda: {'Database cluster state': state}, is_running=lambda: runs)
+    server.cancellable.is_cancelled = False
+    print(name + ':', pgha_replay.may_replay(server), pgha_unfinished.pending(str(data)) or 'finished')
+
+case('a clean shutdown', [], state='shut down in recovery')
+case('a running server', [], runs=True)
+case('a slow check', [202, 202, 200])
+case('an older daemon', [404])
+case('no answer', [202, 503])
+case('a crash', [409])
+case('a copy', [409], state='in production', label='streamed')
+case('a rewind', [409], label='pg_rewind')
+`
+
+func TestLauncherAsksBeforeReplay(t *testing.T) {
+	runLauncherScript(t, replayingNode, "\na clean shutdown: True finished\n", "\na running server: True finished\n",
+		"\na slow check: True finished\n", "\nan older daemon: True finished\n", "\nno answer: False finished\n",
+		"\na crash: False replay\n", "\na copy: False pg_basebackup\n", "\na rewind: False pg_rewind\n")
 }
 
 // hiddenFork has the history of a restore that followed timeline 3, but stopped before that timeline began.
