@@ -2,10 +2,12 @@ package backup
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"pgha/api"
 	"pgha/internal/node"
+	"pgha/internal/pg/pgbackrest"
 )
 
 // replacementDelay lets a repair or an operator's own backup, which often follow a finding at once, go first.
@@ -38,6 +40,16 @@ func (r *replacement) isDue(newest *api.Backup, sourceIsIntact bool, now time.Ti
 		r.usefulSince = now
 	}
 	return !r.usefulSince.IsZero() && now.Sub(r.usefulSince) >= replacementDelay
+}
+
+// noteEvidence allows another backup after a new finding. A backup of intact data can add only a finding about a copied database.
+// That one does not count, because an application that keeps copying would cause backups without end.
+func (r *replacement) noteEvidence(before, now pgbackrest.Evidence) {
+	isAboutCopy := func(s pgbackrest.Suspicion) bool {
+		return s.Cause == pgbackrest.CopiedDatabase || s.Cause == pgbackrest.UncheckedCopy
+	}
+	before, now = slices.DeleteFunc(slices.Clone(before), isAboutCopy), slices.DeleteFunc(slices.Clone(now), isAboutCopy)
+	r.taken = r.taken && slices.Equal(before, now)
 }
 
 // hasSuspectBase reports whether an incremental backup on this node would be suspect, and a full one would not.

@@ -7,6 +7,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/node"
+	"pgha/internal/pg/pgbackrest"
 )
 
 func TestReplacementIsTakenOnce(t *testing.T) {
@@ -53,6 +54,18 @@ func TestWindowShowsSuspects(t *testing.T) {
 		summarizeSuspects(&status, parseBackups(labels))
 		if line := status.Lines(onDay(3))[0]; !strings.Contains(line, want) || strings.Contains(line, "suspect") != (want != "") {
 			t.Errorf("%s: %s", labels, line)
+		}
+	}
+}
+
+func TestCopiedDatabasesCauseOneReplacement(t *testing.T) {
+	for cause, staysTaken := range map[pgbackrest.Cause]bool{
+		pgbackrest.CopiedDatabase: true, pgbackrest.UncheckedCopy: true, pgbackrest.DamagedBackup: false,
+	} {
+		r := replacement{taken: true}
+		r.noteEvidence(nil, pgbackrest.Evidence{{Cause: cause}})
+		if r.taken != staysTaken {
+			t.Errorf("%s: taken is %v", cause, r.taken)
 		}
 	}
 }

@@ -156,8 +156,8 @@ func (m *Manager) scanIfDue(ctx context.Context, rs *repoState, v storedSettings
 		rs.tablespaces, rs.lastScan, rs.lastAttempt = count, time.Time{}, time.Time{}
 	}
 	if evidence := integrity.BackupEvidence(m.n.World()); !slices.Equal(evidence, rs.evidence) {
+		rs.replacement.noteEvidence(rs.evidence, evidence)
 		rs.evidence, rs.lastScan, rs.lastAttempt = evidence, time.Time{}, time.Time{}
-		rs.replacement.taken = false // a backup of intact data adds no evidence, so this cannot loop
 	}
 	if time.Since(rs.lastScan) >= wait || v != rs.settings {
 		rs.settings, rs.lastScan = v, time.Now()

@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os/exec"
 	"slices"
 	"sync"
@@ -194,8 +195,12 @@ func (m *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 		return api.Backup{}, err
 	}
 	req.Full = req.Full || m.hasSuspectBase(ctx, engine, repo)
+	databases := m.readDatabaseVersions(ctx)
 	if err := m.backUpIfSpace(ctx, engine, repo, req); err != nil {
 		return api.Backup{}, err
+	}
+	if err := m.checkCopiedDatabases(ctx, engine, repo, databases); err != nil {
+		return api.Backup{}, fmt.Errorf("the backup is complete, but pgha could not check it, and has deleted no older one: %w", err)
 	}
 	m.deleteMu.Lock()
 	after, err := readRepoInfo(ctx, engine, repo)

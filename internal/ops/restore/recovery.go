@@ -39,6 +39,8 @@ type recovery struct {
 
 	// stopWarning describes how the last attempt found its target time.
 	stopWarning string
+	// restoredDatabases describes the databases of the last attempt before its replay.
+	restoredDatabases map[string]time.Time
 }
 
 // recovered is a verified result, with its running server.
@@ -165,13 +167,22 @@ func (r *recovery) recoverTo(ctx context.Context, plan recoveryPlan) (out recove
 			return err
 		}
 		result, unreadable, err := s.verify(ctx, plan, c)
+		suspicion := pgbackrest.SuspectFiles(c.Backup)
+		if err == nil {
+			var miscopied string
+			miscopied, err = r.findMiscopied(ctx, s, plan, c)
+			if miscopied != "" {
+				suspicion = pgbackrest.SuspectBackup(pgbackrest.CopiedDatabase, c.Backup)
+				unreadable, result.Warning = joinWarnings(miscopied, unreadable), joinWarnings(miscopied, result.Warning)
+			}
+		}
 		// A problem that two backups share lies in the database or on this host.
 		switch final := last || unreadable == previous; {
 		case err != nil:
 		case unreadable == "":
 			plan.record(ctx, unusable...)
 		case !final:
-			unusable = append(unusable, pgbackrest.SuspectFiles(c.Backup))
+			unusable = append(unusable, suspicion)
 			previous, err = unreadable, damagedBackupError{errors.New(unreadable)}
 		case r.strict:
 			err = errUnreadable(unreadable)
@@ -263,6 +274,7 @@ func (r *recovery) copyBackup(ctx context.Context, e Engine, c candidate) error 
 	if err := fsx.Remove(filepath.Join(r.dataDir(), "patroni.dynamic.json")); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the backup's Patroni settings: %w", err)
 	}
+	r.restoredDatabases = listDatabaseDirs(r.dataDir())
 	if r.besideLive {
 		return r.lockTablespaces()
 	}

@@ -3,6 +3,7 @@ package restore
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"regexp"
 	"strconv"
@@ -51,6 +52,9 @@ func (r *recovery) replay(ctx context.Context, timeline uint32, overrides map[st
 			set["max_prepared_transactions"] = strconv.Itoa(max(16, 4*prepared))
 		default:
 			return nil, err
+		}
+		if obstacle := r.checkRestart(ctx); obstacle != nil {
+			return nil, fmt.Errorf("%w, after this failure: %v", obstacle, err) //nolint:errorlint // no other backup need be tried
 		}
 	}
 }

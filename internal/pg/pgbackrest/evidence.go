@@ -17,6 +17,9 @@ const (
 	DamagedPrimary Cause = "damaged_primary"
 	DamagedBackup  Cause = "damaged_backup"
 	DamagedWAL     Cause = "damaged_wal"
+	// CopiedDatabase means that a restore of the backup gets a database wrong, and UncheckedCopy that it may: see [FindWrongCopies].
+	CopiedDatabase Cause = "copied_database"
+	UncheckedCopy  Cause = "unchecked_copy"
 )
 
 // Suspicion is one reason to distrust backups or WAL. Its times are Unix seconds, like those of backups.
@@ -42,8 +45,11 @@ func SuspectPeriod(cause Cause, source string, since time.Time) Suspicion {
 }
 
 // SuspectFiles says that a backup cannot be restored.
-func SuspectFiles(b Backup) Suspicion {
-	return Suspicion{Cause: DamagedBackup, Label: b.Label, StopLSN: b.StopLSN}
+func SuspectFiles(b Backup) Suspicion { return SuspectBackup(DamagedBackup, b) }
+
+// SuspectBackup suspects one backup.
+func SuspectBackup(cause Cause, b Backup) Suspicion {
+	return Suspicion{Cause: cause, Label: b.Label, StopLSN: b.StopLSN}
 }
 
 // Evidence is what is known against backups and WAL. Nothing is ever withdrawn, so its copies can be merged in any order.
@@ -111,9 +117,14 @@ func (e Evidence) Mark(backups []Backup) []Backup {
 // decideSuspect marks one backup, without regard to those that it needs.
 func (e Evidence) decideSuspect(b Backup, ended int64) Backup {
 	for _, s := range e {
+		isNamed := s.Label == b.Label && s.StopLSN == b.StopLSN
 		switch {
-		case s.Cause == DamagedBackup && s.Label == b.Label && s.StopLSN == b.StopLSN:
+		case s.Cause == DamagedBackup && isNamed:
 			b.Suspect, b.Unrestorable = "its files are damaged", true
+		case s.Cause == CopiedDatabase && isNamed:
+			b.Suspect = cmp.Or(b.Suspect, "a database was copied or moved during it, and would be restored with wrong rows")
+		case s.Cause == UncheckedCopy && isNamed:
+			b.Suspect = cmp.Or(b.Suspect, "pgha could not check whether a database was copied or moved during it")
 		case s.Cause == DamagedSource && s.covers(b, ended):
 			b.Suspect = cmp.Or(b.Suspect, "it may have the damage that was found on "+s.Source)
 		case s.Cause == FailedCheck && s.covers(b, ended):
