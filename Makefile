@@ -66,7 +66,7 @@ PYTHON = $(filter-out ./assets/patroni_hook.py ./assets/patroni_launcher.py ./te
 PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/test_[^/]*$$|_test\.py$$')
 
 .DEFAULT_GOAL := help
-.PHONY: help install package release build demo unit test test-full test-clusters test-extended scenario race ubuntu newest major soak lifetime recovery scan bench fuzz \
+.PHONY: help install package release build demo unit test test-full test-clusters test-extended scenario race ubuntu newest major soak lifetime churn recovery scan bench fuzz \
 	azure host-events sites drill screenshot go-version system test-deps full-deps extended-deps deps \
 	check fmt-check compile-tests lint lint-python lint-workflows vulncheck clean
 
@@ -213,6 +213,13 @@ lifetime: deps build ## check random sequences of failures, backups and restores
 	PGHA_SEED=$(SEED) PGHA_SEEDS=$(SEEDS) PGHA_STEPS=$(STEPS) PGHA_PROBES=$(PROBES) \
 		$(GO_TEST) -tags $(ALL_TAGS) -timeout 48h -v -run TestLifetime ./tests/lifetime
 	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestNotifyTargetsAfterRecovery ./tests/notify
+
+# A version of tests/postgres.sh; empty for that of the system.
+POSTGRES =
+
+churn: ON_POSTGRES = $(if $(POSTGRES),"$(CURDIR)/tests/postgres.sh" $(POSTGRES))
+churn: deps build $(if $(POSTGRES),.cache/postgres-$(POSTGRES)/installed) ## compare rows after generated statements during a rejoin and a backup (SEED, SEEDS, POSTGRES)
+	PGHA_SEED=$(SEED) PGHA_SEEDS=$(SEEDS) $(GO_TEST) -tags $(ALL_TAGS) -timeout 12h -v -run TestFileChurn ./tests/backups
 
 recovery: deps build ## break clusters, and recover them only as pgha status advises (STATES: seeds or names)
 	PGHA_STATES="$(STATES)" $(GO_TEST) -tags $(ALL_TAGS) -timeout 48h -v -run TestRecoveryStates ./tests/recovery

@@ -33,9 +33,10 @@ func TestMain(m *testing.M) {
 // TestLifetime runs PGHA_SEEDS seeds from PGHA_SEED on, each with PGHA_STEPS steps on a new cluster.
 // PGHA_PROBES is the number of times in the restorable range that are restored between two steps.
 func TestLifetime(t *testing.T) {
-	first, steps := envInt(t, "PGHA_SEED", defaultSeed, 1), envInt(t, "PGHA_STEPS", defaultSteps, minSteps)
-	probes := envInt(t, "PGHA_PROBES", 1, 0)
-	for i := range envInt(t, "PGHA_SEEDS", 1, 1) {
+	first := clustertest.EnvInt(t, "PGHA_SEED", defaultSeed, 1)
+	steps := clustertest.EnvInt(t, "PGHA_STEPS", defaultSteps, minSteps)
+	probes := clustertest.EnvInt(t, "PGHA_PROBES", 1, 0)
+	for i := range clustertest.EnvInt(t, "PGHA_SEEDS", 1, 1) {
 		seed := first + i
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := &run{model: newModel(), versions: map[string]fixtureVersion{}, restorePoints: map[int]target{}, settings: map[string]int{}}
@@ -48,19 +49,6 @@ func TestLifetime(t *testing.T) {
 			r.execute(t, newPlan(uint64(seed), steps), probes)
 		})
 	}
-}
-
-func envInt(t *testing.T, variable string, fallback, minimum int) int {
-	t.Helper()
-	text := os.Getenv(variable)
-	if text == "" {
-		return fallback
-	}
-	n, err := strconv.Atoi(text)
-	if err != nil || n < minimum {
-		t.Fatalf("%s=%q: use an integer of at least %d", variable, text, minimum)
-	}
-	return n
 }
 
 // run is the cluster and the history of one seed.

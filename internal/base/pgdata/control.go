@@ -30,8 +30,8 @@ type recoveryPoints struct {
 	// backupStart is set if the data becomes consistent only at the end record of the base backup that began there.
 	backupStart uint64
 	segmentSize uint64
-	// isInRecovery means that a standby runs or has crashed. isRewound means that pg_rewind has written the label.
-	isInRecovery, hasLabel, isRewound bool
+	// isInRecovery means that a standby runs or has crashed.
+	isInRecovery, hasLabel bool
 }
 
 // timeline returns the newest timeline that the data is known to have reached.
@@ -115,7 +115,6 @@ func (p recoveryPoints) withLabel(label string) (recoveryPoints, error) {
 	}
 	p.redo, p.checkpoint = redo, checkpoint
 	p.hasLabel = true
-	p.isRewound = field("BACKUP METHOD") == "pg_rewind"
 	if field("BACKUP METHOD") == "streamed" && field("BACKUP FROM") != "standby" { // a standby writes no end record
 		p.backupStart = redo
 	}

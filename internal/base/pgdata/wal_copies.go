@@ -23,6 +23,8 @@ type CopySearch struct {
 	Position uint64 `json:"position"`
 	// Consistent is the position that the files are not ahead of. Later copies replay correctly.
 	Consistent uint64 `json:"consistent"`
+	// BackupStart, unless it is 0, names the base backup whose end record sets Consistent.
+	BackupStart uint64 `json:"backup_start"`
 	// Copies has the OIDs of the new databases by that of their source, until the source changes. Wrong then has them.
 	Copies map[uint32][]uint32 `json:"copies"`
 	Wrong  []uint32            `json:"wrong"`
@@ -35,6 +37,9 @@ func CopiesSince(position uint64) CopySearch {
 
 // HasCopy reports whether the search has met any copy, even one whose source has stayed the same.
 func (s *CopySearch) HasCopy() bool { return len(s.Copies) > 0 || len(s.Wrong) > 0 }
+
+// IsComplete reports whether the search has passed all WAL that the files may be ahead of.
+func (s *CopySearch) IsComplete() bool { return s.Position >= s.Consistent }
 
 // ReadAll continues the search to the end of a data directory's WAL. PostgreSQL may be running.
 // It fails if the WAL ends before the last checkpoint. That suffices, because a copy commits only after a checkpoint of its own.
@@ -91,6 +96,9 @@ func (s *CopySearch) add(position uint64, record *walRecord, magic uint16) {
 		s.Wrong = append(s.Wrong, s.Copies[changed]...)
 		delete(s.Copies, changed)
 	}
+	if record.is(xlogBackupEnd) && record.backupStart() == s.BackupStart {
+		s.Consistent = position
+	}
 	database, source, ok := record.fileCopy()
 	switch {
 	case !ok, position >= s.Consistent:
@@ -122,8 +130,8 @@ func FindWrongCopies(ctx context.Context, first, size, end uint64, open func(seg
 type Replay struct {
 	// Start and Consistent are both 0 if no file is ahead, as after a clean shutdown.
 	Start, Consistent uint64
-	// IsRewound means that the end of this WAL may be only on the primary.
-	IsRewound bool
+	// BackupStart is as in [CopySearch].
+	BackupStart uint64
 }
 
 // PendingReplay reads pg_control and any backup_label.
@@ -133,14 +141,14 @@ func PendingReplay(dir string) (Replay, error) {
 	case err != nil, !points.hasLabel && !points.isInRecovery:
 		return Replay{}, err
 	case points.backupStart != 0: // only the WAL says where the backup ended
-		return Replay{Start: points.redo, Consistent: math.MaxUint64}, nil
+		return Replay{Start: points.redo, Consistent: math.MaxUint64, BackupStart: points.backupStart}, nil
 	}
-	return Replay{Start: points.redo, Consistent: points.consistent, IsRewound: points.isRewound}, nil
+	return Replay{Start: points.redo, Consistent: points.consistent}, nil
 }
 
-// Search reads the directory's own WAL as far as recovery could. The result's position tells how far that is.
+// Search reads the directory's own WAL as far as recovery could. After a rewind, the rest may be only on the primary.
 func (r Replay) Search(ctx context.Context, dir string) (CopySearch, error) {
-	search := CopySearch{Position: r.Start, Consistent: r.Consistent}
+	search := CopySearch{Position: r.Start, Consistent: r.Consistent, BackupStart: r.BackupStart}
 	if r.Start < r.Consistent {
 		_ = search.readLocal(ctx, dir) // only an invalid or missing record marks the end of the WAL
 	}

@@ -3,7 +3,6 @@
 package pgdata_test
 
 import (
-	"math"
 	"os"
 	"slices"
 	"strconv"
@@ -70,16 +69,24 @@ func TestPendingReplay(t *testing.T) {
 		must.Succeed(t, err)
 		return replay
 	}
-	if got := pending(standby); got.Start == 0 || got.Consistent != math.MaxUint64 {
+	isComplete := func(s server) bool {
+		search, err := pending(s).Search(t.Context(), s.path(""))
+		must.Succeed(t, err)
+		return search.IsComplete()
+	}
+	if got := pending(standby); got.Start == 0 || !isComplete(standby) {
 		t.Errorf("a base backup: %+v", got)
+	}
+	withoutWAL := primary.baseBackup(t)
+	must.Succeed(t, os.Remove(withoutWAL.segment(1, pending(withoutWAL).Start)))
+	if isComplete(withoutWAL) {
+		t.Error("a base backup without its WAL has passed")
 	}
 	must.Succeed(t, standby.start(t))
 	standby.awaitReplay(t, primary.commit(t, 0))
 	standby.crash()
-	crashed := pending(standby)
-	search, err := crashed.Search(t.Context(), standby.path(""))
-	if err != nil || crashed.Start == 0 || search.Position < crashed.Consistent || crashed.IsRewound {
-		t.Errorf("a crashed standby: %+v, %+v, %v", crashed, search, err)
+	if got := pending(standby); got.Start == 0 || !isComplete(standby) {
+		t.Errorf("a crashed standby: %+v", got)
 	}
 	primary.crash()
 	if got := pending(primary); got != (pgdata.Replay{}) {

@@ -24,7 +24,7 @@ type ReplayGuard struct {
 func NewReplayGuard(n *node.Node) *ReplayGuard { return &ReplayGuard{n: n} }
 
 // Answer returns why the data must be replaced instead of started, or "". After an error the launcher asks again.
-// Only the data of a rewind needs etcd or another node for the answer.
+// It needs the primary only for WAL that this node lacks, and without which PostgreSQL could not serve either.
 func (g *ReplayGuard) Answer(ctx context.Context) (obstacle string, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -47,16 +47,17 @@ func (g *ReplayGuard) findObstacle(ctx context.Context, replay pgdata.Replay) (s
 	if err != nil {
 		return "", err
 	}
-	if replay.IsRewound && search.Position < replay.Consistent {
+	if !search.IsComplete() {
 		rest, err := g.continueOnPrimary(ctx, search)
 		if err != nil {
-			return "", fmt.Errorf("the primary has the WAL that was written during the rewind: %w", err)
+			return "", fmt.Errorf("this node lacks WAL that it must get from the primary: %w", err)
 		}
 		if rest.Unreadable != "" {
-			return "pgha could not check whether a database was copied during the rewind" + api.Paren(rest.Unreadable), nil
+			return "pgha could not check whether a database was copied in the WAL that this node lacks" + api.Paren(rest.Unreadable), nil
 		}
 		search = rest.Search
 	}
+	g.n.Log.Info("checked the WAL for copied databases", "from", replay.Start, "to", search.Position, "wrong", len(search.Wrong))
 	if len(search.Wrong) > 0 {
 		return "a database was copied or moved meanwhile, and this node would get wrong rows for it", nil
 	}

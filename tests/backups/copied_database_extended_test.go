@@ -1,0 +1,126 @@
+//go:build full && extended
+
+package backups
+
+import (
+	"strings"
+	"testing"
+
+	"pgha/api"
+	"pgha/internal/model/config"
+	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/clustertest"
+	"pgha/tests/pgserver"
+)
+
+const createModel = `CREATE DATABASE churn_model;
+\connect churn_model
+CREATE TABLE items (id int PRIMARY KEY); INSERT INTO items SELECT generate_series(1, 1000); VACUUM FREEZE items;
+`
+
+// copyAndEmptyModel leaves 1,000 rows in churn_shop. A replay onto the later files of its template leaves none.
+func copyAndEmptyModel() string {
+	strategy := " STRATEGY FILE_COPY"
+	if pgserver.Installed().Major < 15 {
+		strategy = ""
+	}
+	return "CREATE DATABASE churn_shop TEMPLATE churn_model" + strategy + `;
+\connect churn_model
+DELETE FROM items; VACUUM items; CHECKPOINT;
+`
+}
+
+// TestCopiedDatabase copies a database at each moment at which PostgreSQL's replay of that copy is wrong.
+func TestCopiedDatabase(t *testing.T) {
+	r := sharedRig(t)
+	defer r.withBackups(t)()
+	scenario := func(name string, run func(t *testing.T, primary, replica string)) {
+		r.Scenario(t, name, func(t *testing.T) {
+			primary := r.AwaitHealthy(t).Leader
+			r.runScript(t, primary, createModel)
+			r.RelationFile(t, clustertest.OtherDataNode(primary), "pg_class") // both nodes have a checkpoint
+			run(t, primary, clustertest.OtherDataNode(primary))
+			r.runScript(t, "n1", "DROP DATABASE churn_shop WITH (FORCE); DROP DATABASE churn_model WITH (FORCE);")
+		})
+	}
+	scenario("during a reinit", r.copyDuringReinit)
+	scenario("during a rewind", r.copyDuringRewind)
+	scenario("before a power cut of the replica", r.copyBeforeCrash)
+	scenario("during a backup", r.copyDuringBackup)
+	scenario("during an unchecked backup", r.copyDuringUncheckedBackup)
+}
+
+func (r *testRig) copyDuringReinit(t *testing.T, primary, replica string) {
+	breakpoint := r.holdAt(t, replica, opens("pg_basebackup", "/base/"))
+	ended := make(chan error, 1)
+	var output []byte
+	go func() {
+		var err error
+		output, err = r.Host(primary).Command(timeoutCtx(t, 2*waitTimeout), bin, "reinit", "--yes", "--discard", replica).CombinedOutput()
+		ended <- err
+	}()
+	clustertest.AwaitTrue(t, "the copy to begin", breakpoint.Reached)
+	r.runScript(t, primary, copyAndEmptyModel())
+	clustertest.Must(t, breakpoint.Release())
+	err := <-ended
+	if err != nil || !strings.Contains(string(output), "a database was copied or moved") {
+		t.Errorf("the command does not name the repeated copy: %v\n%s", err, output)
+	}
+	r.requireEqualNodes(t)
+}
+
+func (r *testRig) copyDuringRewind(t *testing.T, primary, replica string) {
+	clustertest.Must(t, r.PowerOff(primary))
+	r.awaitFailover(t, replica)
+	clustertest.Must(t, r.PowerOn(t.Context(), primary))
+	breakpoint := r.holdAt(t, primary, opens("bin/pg_rewind", "/global/pg_control")) // it follows the crash recovery and all checks
+	clustertest.AwaitTrue(t, "the rewind to begin", breakpoint.Reached)
+	r.runScript(t, replica, copyAndEmptyModel())
+	clustertest.Must(t, breakpoint.Release())
+	r.requireEqualNodes(t)
+	if events := r.MustRun(t, primary, "events"); !strings.Contains(events, "an unfinished pg_rewind") {
+		t.Errorf("the rewound data was not replaced:\n%s", events)
+	}
+}
+
+func (r *testRig) copyBeforeCrash(t *testing.T, primary, replica string) {
+	r.runScript(t, primary, copyAndEmptyModel())
+	r.requireEqualNodes(t)
+	clustertest.Must(t, r.Host(replica).Sync())
+	clustertest.Must(t, r.PowerOff(replica))
+	r.AwaitStatus(t, primary, "the loss of the replica", func(s api.Status) bool { return s.Health == api.Degraded })
+	clustertest.Must(t, r.PowerOn(t.Context(), replica))
+	r.requireEqualNodes(t)
+	r.removeKeptData(t, replica)
+}
+
+func (r *testRig) copyDuringBackup(t *testing.T, _, _ string) {
+	backup := r.overlapBackup(t, copyAndEmptyModel(), true)
+	if !strings.Contains(backup.Suspect, "a database was copied or moved") {
+		t.Errorf("the backup is not suspect: %+v", backup)
+	}
+	r.requireEqualRestore(t)
+	r.AwaitStatus(t, "n1", "a new full backup", func(s api.Status) bool {
+		return s.Backups.LastFull.Label > backup.Label && !s.Backups.LastFull.IsSuspect()
+	})
+}
+
+// The backups of pgha 0.6.0 were not checked, and neither is one whose daemon dies just after it.
+func (r *testRig) copyDuringUncheckedBackup(t *testing.T, primary, _ string) {
+	_, err := r.backUp(t, false)
+	clustertest.Must(t, err)
+	breakpoint := r.holdAt(t, primary, opens("backup:local", "/base/"))
+	ended := make(chan error, 1)
+	go func() {
+		_, err := r.Host(primary).Run(timeoutCtx(t, waitTimeout), "runuser", "-u", "postgres", "--", "pgbackrest",
+			"--config="+config.DefaultPaths().BackupConf(), "--stanza="+pgbackrest.Stanza, "--type=full", "--no-expire-auto", "backup")
+		ended <- err
+	}()
+	clustertest.AwaitTrue(t, "the backup to begin", breakpoint.Reached)
+	r.runScript(t, primary, copyAndEmptyModel())
+	clustertest.Must(t, breakpoint.Release())
+	clustertest.Must(t, <-ended)
+	if side := r.requireEqualRestore(t); !strings.Contains(side.Warning, `database "churn_shop" was copied or moved during the backup`) {
+		t.Errorf("the restore does not name the skipped backup: %+v", side)
+	}
+}
