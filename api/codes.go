@@ -25,6 +25,7 @@ const (
 	CodePostgresStopped     Code = "postgres_stopped"
 	CodePostgresBusy        Code = "postgres_busy"
 	CodeDataMissing         Code = "data_missing"
+	CodeDataBroken          Code = "data_broken"
 	CodeDiskUnmounted       Code = "disk_unmounted"
 	CodeEtcdDataLost        Code = "etcd_data_lost"
 	CodeReplicaDiverged     Code = "replica_diverged"
@@ -252,6 +253,7 @@ var clusterCodes = []CodeInfo{
 	critical(CodePostgresStopped, "PostgreSQL does not run on the node").restart().alerts("PghaPostgresDown").check("postgres"),
 	note(CodePostgresBusy, "a recovery, a shutdown, a copy, or a checkpoint that a session waits for has taken more than 10 s"),
 	critical(CodeDataMissing, "the node's data directory holds no database, and no copy is under way").alerts("PghaPostgresDown"),
+	critical(CodeDataBroken, "the node's data directory has lost a part without which it cannot start").alerts("PghaPostgresDown"),
 	critical(CodeDiskUnmounted, "the disk that held the node's data is not mounted").alerts("PghaPostgresDown"),
 	critical(CodeEtcdDataLost, "the data of the node's etcd member is missing or damaged"),
 	critical(CodeReplicaDiverged, "the replica cannot follow the primary and needs a new copy").alerts("PghaReplicaNotStreaming", "PghaPostgresDown").

@@ -2,7 +2,10 @@ package api
 
 import (
 	"cmp"
+	"slices"
 	"time"
+
+	"pgha/internal/gate"
 )
 
 // DataDirState says what a data node's data directory holds. It is empty if that is unknown, as for a node of version 0.5.0.
@@ -11,8 +14,10 @@ type DataDirState string
 // The values of [DataDirState].
 const (
 	DataDirPresent DataDirState = "present"
-	// DataDirMissing means that the directory is absent or empty, or holds only the remains of a database or an unfinished copy.
+	// DataDirMissing means that the directory is absent or empty, or holds only stray files or an unfinished copy.
 	DataDirMissing DataDirState = "missing"
+	// DataDirBroken means that the database has lost a part without which it cannot start. The rest may have the newest commits.
+	DataDirBroken DataDirState = "broken"
 	// DataDirUnmounted means that the file system that held the database is not mounted. The data may be intact.
 	DataDirUnmounted DataDirState = "unmounted"
 )
@@ -22,14 +27,18 @@ type DataDir struct {
 	State DataDirState `json:"state,omitempty"`
 	// Path is the data directory, or the mount point that is not mounted.
 	Path string `json:"path,omitempty"`
-	// Blocked is set if the node will not replace missing data with a copy of the primary by itself.
+	// Lacks names the file or directory that broken data has lost.
+	Lacks string `json:"lacks,omitempty"`
+	// Blocked is set if the node will not replace missing or broken data with a copy of the primary by itself.
 	Blocked bool `json:"blocked,omitempty"`
 	// Kept is the newest directory that was moved aside because it may have data that the primary lacks.
 	Kept string `json:"kept,omitempty"`
 }
 
-// IsAbsent reports whether the database is known not to be there.
-func (d DataDir) IsAbsent() bool { return d.State == DataDirMissing || d.State == DataDirUnmounted }
+// IsAbsent reports whether it is known that no complete database is there.
+func (d DataDir) IsAbsent() bool {
+	return d.State == DataDirMissing || d.State == DataDirBroken || d.State == DataDirUnmounted
+}
 
 // RepositoryState says whether a node can restore from its backup repository. It is empty until the node has looked.
 type RepositoryState string
@@ -56,9 +65,30 @@ type Repository struct {
 	LSN      uint64 `json:"lsn,omitempty"`
 	// Problem says why the repository is unreachable.
 	Problem string `json:"problem,omitempty"`
+	// OwnWAL is the end of the WAL in the node's data directory. It is zero if there is none, or if it could not be read.
+	OwnWAL gate.Position `json:"own_wal,omitzero"`
+	// Continued is how far that WAL continues the repository without a gap. A restore on the node replays it too.
+	Continued gate.Position `json:"continued,omitzero"`
 }
 
 // Compare returns a positive number if r reaches a newer state than other.
 func (r Repository) Compare(other Repository) int {
-	return cmp.Or(cmp.Compare(r.Timeline, other.Timeline), cmp.Compare(r.LSN, other.LSN))
+	return ComparePositions(r.End(), other.End())
 }
+
+// End returns the end of the archived WAL.
+func (r Repository) End() gate.Position { return gate.Position{Timeline: r.Timeline, LSN: r.LSN} }
+
+// Reach returns how far a restore on the node gets.
+func (r Repository) Reach() gate.Position { return NewestPosition(r.End(), r.Continued) }
+
+// Covers reports whether a restore on the node gets as far as WAL that ends at end. An unknown end is not covered.
+func (r Repository) Covers(end gate.Position) bool { return end.LSN != 0 && r.Reach().Reaches(end) }
+
+// ComparePositions returns a positive number if a is newer than b.
+func ComparePositions(a, b gate.Position) int {
+	return cmp.Or(cmp.Compare(a.Timeline, b.Timeline), cmp.Compare(a.LSN, b.LSN))
+}
+
+// NewestPosition returns the newest of one or more positions.
+func NewestPosition(all ...gate.Position) gate.Position { return slices.MaxFunc(all, ComparePositions) }

@@ -49,6 +49,8 @@ type FailoverPlan struct {
 	Candidates []Candidate `json:"candidates"` // the best first
 	// Alternative names a node that has commits which Promotes lacks.
 	Alternative string `json:"alternative,omitempty"`
+	// NewerCopies names the repositories and the remaining WAL that get further than Promotes, also on hosts that are off now.
+	NewerCopies string `json:"newer_copies,omitempty"`
 }
 
 // PlanFailover previews a failover. It returns an error if the daemon would refuse it.

@@ -67,5 +67,5 @@ func (s NextSteps) String() string { return strings.Join(s.Lines(), "; ") }
 
 // LossCodes returns the codes for what a node that answers has lost. They are causes, and precede their consequences.
 func LossCodes() []Code {
-	return []Code{CodeDataMissing, CodeDiskUnmounted, CodeEtcdDataLost, CodeDiskRolledBack}
+	return []Code{CodeDataMissing, CodeDataBroken, CodeDiskUnmounted, CodeEtcdDataLost, CodeDiskRolledBack}
 }

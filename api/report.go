@@ -162,6 +162,8 @@ type Report struct {
 	// DataDir and Repository are the node's two copies of the data.
 	DataDir    DataDir    `json:"data_dir,omitzero"`
 	Repository Repository `json:"repository,omitzero"`
+	// SeenRepositories has the last Repository that each other member has reported during this outage.
+	SeenRepositories map[string]Repository `json:"seen_repositories,omitempty"`
 	// Recovery is set on a data node that has no quorum or is out of service, once the node has examined itself.
 	Recovery RecoverySource `json:"recovery,omitzero"`
 	// Reaches lists the members that have answered this node steadily. To the others, it shows that a silent member runs.

@@ -213,6 +213,8 @@ type MemberStatus struct {
 	DataDir      DataDir        `json:"data_dir,omitzero"`
 	Repository   Repository     `json:"repository,omitzero"`
 	Recovery     RecoverySource `json:"recovery,omitzero"`
+	// SeenRepository is the last Repository that a member which does not answer has reported during this outage.
+	SeenRepository Repository `json:"seen_repository,omitzero"`
 	// Work is that of [PostgresReport].
 	Work pgwork.Work `json:"work,omitzero"`
 	// PathFault is set if the member is not reachable although its daemon runs. It has the cause, or else the evidence.

@@ -804,7 +804,7 @@ groups:
             unless (pgha:conditions:active{code=~"state_unknown|etcd_partitioned|etcd_election|quorum_lost|no_primary|primary_unreachable|strict_writes_wait|commits_missing|restore_running|major_upgrade"} and on (cluster) ALERTS{alertname="PghaNoPrimary"})
             unless (pgha:conditions:active{code=~"member_unreachable|address_lost"} and on (cluster, node) ALERTS{alertname="PghaNodeDown"})
             unless (pgha:conditions:active{code=~"even_voters"} and on (cluster) ALERTS{alertname="PghaNodeLossNotCovered"})
-            unless (pgha:conditions:active{code=~"data_missing|disk_unmounted"} and on (cluster, node) ALERTS{alertname="PghaPostgresDown"})
+            unless (pgha:conditions:active{code=~"data_missing|data_broken|disk_unmounted"} and on (cluster, node) ALERTS{alertname="PghaPostgresDown"})
             unless (pgha:conditions:active{code=~"process_failing|process_start"} and on (cluster, node) ALERTS{alertname="PghaProxyDown"})
             unless (pgha:conditions:active{code=~"haproxy_routing"} and on (cluster, node) ALERTS{alertname="PghaProxyNoPrimary"})
             unless (pgha:conditions:active{code=~"unsafe_setting"} and on (cluster) ALERTS{alertname="PghaRoleLosesCommits"})

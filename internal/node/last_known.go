@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"sync"
 	"time"
 
@@ -27,6 +28,8 @@ type KnownState struct {
 	Async    bool              `json:"async"`
 	Optime   uint64            `json:"optime"` // the primary's last published WAL position
 	Position uint64            `json:"position"`
+	// Repositories has the last one that each other member has reported since a primary last wrote. The map is never modified.
+	Repositories map[string]api.Repository `json:"repositories,omitempty"`
 }
 
 // Commits returns where the acknowledged commits were at that time.
@@ -74,6 +77,9 @@ func (n *Node) RecordKnownState(w World, record []byte, revision int64, position
 	n.known.mu.Lock()
 	defer n.known.mu.Unlock()
 	k.Position = max(k.Position, n.known.latest.Position) // monotonic; a starting PostgreSQL reports none
+	if k.Optime == n.known.latest.Optime {                // otherwise a primary has run since
+		k.Repositories = n.known.latest.Repositories
+	}
 	n.known.latest = k
 	old, interval := n.known.saved, knownSaveInterval
 	if k.Optime == old.Optime && k.Position == old.Position {
@@ -88,6 +94,19 @@ func (n *Node) RecordKnownState(w World, record []byte, revision int64, position
 	n.known.saved = k
 	n.Problem(api.CodeStateCache, nil) // a corrupt file has been replaced
 	return nil
+}
+
+// rememberRepository keeps what a member reports during an outage, because its host may be switched off before the operator decides.
+func (n *Node) rememberRepository(name string, r api.Repository) {
+	if r.State == "" {
+		return
+	}
+	n.known.mu.Lock()
+	defer n.known.mu.Unlock()
+	seen := map[string]api.Repository{}
+	maps.Copy(seen, n.known.latest.Repositories)
+	seen[name] = r
+	n.known.latest.Repositories = seen
 }
 
 // withoutVolatileFields returns only the fields whose changes must be saved immediately.

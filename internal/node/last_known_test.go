@@ -12,6 +12,7 @@ import (
 	"pgha/internal/gate"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/patroni"
+	"pgha/tests/must"
 )
 
 func TestEvaluateCoverage(t *testing.T) {
@@ -86,5 +87,25 @@ func TestKnownStateSavedLessOftenWhenIdle(t *testing.T) {
 				t.Errorf("after %s at position %d it is written: %t", c.age, c.position, written)
 			}
 		})
+	}
+}
+
+func TestSeenRepositoryLastsUntilPrimaryWrites(t *testing.T) {
+	paths := config.Paths{Lib: t.TempDir()}
+	n := New(paths, config.File{}, config.State{}, discardLog(), Host{})
+	seen := api.Repository{State: api.RepositoryRestorable, Timeline: 1, LSN: 5}
+	n.Peers.RecordReports(map[string]api.Report{"n1": {Repository: seen}})
+	n.Peers.RecordReports(map[string]api.Report{"n1": {}}) // it is shutting down
+	must.Succeed(t, n.RecordKnownState(World{}, nil, 1, 0))
+
+	restarted := New(paths, config.File{}, config.State{}, discardLog(), Host{})
+	must.Succeed(t, restarted.LoadKnownState())
+	var w World
+	for _, want := range []api.Repository{seen, {}} {
+		must.Succeed(t, restarted.RecordKnownState(w, nil, 2, 0))
+		if got := restarted.LastKnown().Repositories["n1"]; got != want {
+			t.Errorf("with the primary at %d: %+v", w.View.Status.Optime, got)
+		}
+		w.View.Status.Optime++
 	}
 }

@@ -213,6 +213,7 @@ func (p *Peers) RecordReports(reports map[string]api.Report) {
 		}
 		reports[name], p.last[name] = r, r
 		p.recordAnswer(name, true)
+		p.n.rememberRepository(name, r.Repository)
 		if !r.Started.Equal(p.diskNotices[name].Started) {
 			delete(p.diskNotices, name)
 		}

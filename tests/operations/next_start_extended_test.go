@@ -200,7 +200,7 @@ func (m *mistakes) awaitDataDir(t *testing.T, want api.DataDir) {
 
 func (m *mistakes) testDeletedData(t *testing.T) {
 	m.shell(t, m.replica, "rm -rf $data/global/pg_control $data/PG_VERSION $data/postmaster.pid $data/*.conf")
-	m.awaitDataDir(t, api.DataDir{State: api.DataDirMissing, Path: clustertest.DataDir, Blocked: true})
+	m.awaitDataDir(t, api.DataDir{State: api.DataDirBroken, Path: clustertest.DataDir, Lacks: "PG_VERSION", Blocked: true})
 	m.copyPrimary(t)
 }
 

@@ -31,6 +31,8 @@ type Fault struct {
 	staysOff  bool
 	needsData bool    // does not apply to a witness
 	data      remains // PostgreSQL's data directory
+	keepsWAL  bool    // pg_wal survives the data, and continues the archive
+	isEarly   bool    // the host is cut off from the last commits by an earlier power cut
 	disk      remains // the local repository, and what the node knows about its peers
 }
 
@@ -45,4 +47,22 @@ var (
 	Unmounted = Fault{name: "unmounted", script: unmountDisk, needsData: true}
 
 	allFaults = []Fault{Intact, Off, Lost, NoData, NoEtcd, Reverted, Unmounted}
+
+	// Behind applies only to a replica, and not in strict mode.
+	Behind = Fault{name: "behind", isEarly: true, data: untilSnapshot, disk: untilSnapshot}
+
+	// brokenFaults leave a data directory that cannot serve.
+	brokenFaults = []Fault{
+		broken("nobase", "rm -r base"),
+		broken("nocontrol", "rm -r global"),
+		broken("noxact", "rm pg_xact/*"),
+		broken("nodatabases", "rm -r $(ls -d base/* | grep -vx base/1)"),
+		{name: "nowal", script: inDataDir + "find pg_wal/ -type f -delete", needsData: true, data: nothing},
+	}
 )
+
+var inDataDir = "cd " + clustertest.DataDir + "; "
+
+func broken(name, script string) Fault {
+	return Fault{name: name, script: inDataDir + script, needsData: true, data: nothing, keepsWAL: true}
+}

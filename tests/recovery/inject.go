@@ -31,7 +31,7 @@ func (tr *trial) prepare(t *testing.T) {
 func (tr *trial) takeSnapshots(t *testing.T) {
 	for _, i := range tr.random.Perm(len(tr.hosts)) {
 		h := tr.hosts[i]
-		if h.fault.disk != untilSnapshot {
+		if h.fault != Reverted {
 			continue
 		}
 		tr.awaitReplicatedCommit(t)
@@ -42,6 +42,17 @@ func (tr *trial) takeSnapshots(t *testing.T) {
 		logf(t, "took a snapshot of %s", h.name)
 		tr.awaitSnapshotOutdated(t, h)
 	}
+}
+
+// leaveReplicaBehind switches off a replica that must miss the last commits.
+func (tr *trial) leaveReplicaBehind(t *testing.T) {
+	if !tr.Replica.isEarly {
+		return
+	}
+	tr.awaitReplicatedCommit(t)
+	tr.snapshots[1] = time.Now()
+	tr.awaitReplicatedCommit(t)
+	clustertest.Must(t, tr.PowerOff(tr.hosts[1].name))
 }
 
 // awaitSnapshotOutdated waits until the peers have stored a later mark of the host than its snapshot has. This takes seconds, and
@@ -83,7 +94,7 @@ func (tr *trial) awaitReplicatedCommit(t *testing.T) {
 func (tr *trial) archiveWAL(t *testing.T) {
 	tr.AwaitCommit(t, tr.writer)
 	tr.archived = time.Now()
-	file := tr.Query(t, "n1", "SELECT pg_walfile_name(pg_switch_wal() - 1)")
+	file := tr.Query(t, tr.hosts[0].name, "SELECT pg_walfile_name(pg_switch_wal() - 1)")
 	tr.awaitInRepositories(t, "archive/main/*/*/"+file+"-*.zst")
 }
 
@@ -94,7 +105,9 @@ func (tr *trial) awaitInRepositories(t *testing.T, pattern string) {
 		dirs = append(dirs, tr.Repository)
 	case tr.Backups == Local:
 		for _, name := range dataNodes {
-			dirs = append(dirs, tr.Host(name).Path("/var/lib/pgha/backup/repo"))
+			if tr.isRunning(name) {
+				dirs = append(dirs, tr.Host(name).Path("/var/lib/pgha/backup/repo"))
+			}
 		}
 	}
 	for _, dir := range dirs {
@@ -108,11 +121,15 @@ func (tr *trial) awaitInRepositories(t *testing.T, pattern string) {
 
 // injectFaults strikes all members at once. Intact ones keep running.
 func (tr *trial) injectFaults(t *testing.T) {
-	tr.AwaitHealthy(t)
-	tr.awaitReplicatedCommit(t)
+	if tr.Replica.isEarly {
+		tr.AwaitCommit(t, tr.writer)
+	} else {
+		tr.AwaitHealthy(t)
+		tr.awaitReplicatedCommit(t)
+	}
 	var struck, returning []string
 	for _, h := range tr.hosts {
-		if h.fault != Intact {
+		if h.fault != Intact && !h.fault.isEarly {
 			struck = append(struck, h.name)
 		}
 	}

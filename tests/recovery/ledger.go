@@ -37,7 +37,7 @@ func (l ledger) canReadArchive() bool {
 // survives reports whether the recovered cluster must have an acknowledged commit.
 func (l ledger) survives(w testbed.Write) bool {
 	for i, f := range []Fault{l.Primary, l.Replica} {
-		if f.data == everything || f.data == untilSnapshot && w.At.Before(l.snapshots[i]) {
+		if f.data == everything || f.keepsWAL && l.canReadArchive() || f.data == untilSnapshot && w.At.Before(l.snapshots[i]) {
 			return true
 		}
 	}

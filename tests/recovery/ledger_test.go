@@ -21,6 +21,9 @@ func TestLedger(t *testing.T) {
 		{"reverted-lost-lost-offsite", "yyy-y", true, true},
 		{"reverted-lost-off-unreachable", "y---y", true, true},
 		{"reverted-reverted-lost-local", "yy--y", true, false},
+		{"nobase-behind-intact-local", "yyyyy", true, true},
+		{"nobase-behind-intact-absent", "yy--y", true, true},
+		{"nowal-behind-intact-local", "yyy-y", true, true},
 		{"lost-lost-intact-local", "----y", false, true},
 	} {
 		states, err := ParseStates(tc.state)

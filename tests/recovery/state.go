@@ -42,10 +42,19 @@ func (s State) String() string {
 
 func (s State) faults() []Fault { return []Fault{s.Primary, s.Replica, s.Witness} }
 
-// allStates returns the states in which some member can print a status, in a fixed random order.
-func allStates() (states []State) {
-	for _, primary := range allFaults {
-		for _, replica := range allFaults {
+// allStates returns the states in which some member can print a status. Those with broken data or a replica that is behind come last.
+func allStates() []State {
+	withBroken := slices.Concat(allFaults, brokenFaults)
+	more := slices.DeleteFunc(combine(withBroken, append(withBroken, Behind)), func(s State) bool {
+		return s.Replica == Behind && s.Strict || slices.Contains(allFaults, s.Primary) && slices.Contains(allFaults, s.Replica)
+	})
+	return append(combine(allFaults, allFaults), more...)
+}
+
+// combine returns the states with these faults of the data nodes, in a fixed random order.
+func combine(ofPrimary, ofReplica []Fault) (states []State) {
+	for _, primary := range ofPrimary {
+		for _, replica := range ofReplica {
 			for _, witness := range allFaults {
 				if witness.needsData || primary.staysOff && replica.staysOff && witness.staysOff {
 					continue

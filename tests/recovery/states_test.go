@@ -20,10 +20,12 @@ func TestMain(m *testing.M) {
 	os.Exit(clustertest.Main(m, &bin))
 }
 
-// defaultStates adds to the seeds some states without a current data directory, which are rare among them.
+// defaultStates adds to the seeds some states without a current or a complete data directory.
 const defaultStates = `1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31 32 33 34
 	nodata-nodata-intact-local nodata-nodata-intact-unreachable-strict lost-nodata-lost-local lost-lost-intact-offsite
-	reverted-reverted-reverted-offsite nodata-nodata-intact-absent`
+	reverted-reverted-reverted-offsite nodata-nodata-intact-absent
+	nobase-behind-intact-local nowal-behind-intact-local nodatabases-behind-intact-local intact-nobase-intact-local
+	nocontrol-lost-lost-local noxact-behind-intact-offsite lost-nobase-intact-offsite`
 
 // TestRecoveryStates runs the states that PGHA_STATES lists by seed or name.
 func TestRecoveryStates(t *testing.T) {

@@ -63,6 +63,7 @@ func (s Suite) Try(t *testing.T, state State) (isHealthy bool) {
 	defer tr.writer.Stop()
 
 	tr.takeSnapshots(t)
+	tr.leaveReplicaBehind(t)
 	tr.archiveWAL(t)
 	tr.injectFaults(t)
 	if !tr.followAdvice(t) {

@@ -41,6 +41,12 @@ func (s State) report(m Member) api.Report {
 	r.DataDir = m.dataDir()
 	if s.Primary == "" {
 		r.Repository = s.repository(m)
+		if end := max(m.data, m.remainingWAL); end != noData && !m.isUnmounted {
+			r.Repository.OwnWAL = gate.Position{Timeline: 1, LSN: uint64(end)}
+			if r.Repository.State == api.RepositoryRestorable && end > s.archiveEnd(m) {
+				r.Repository.Continued = r.Repository.OwnWAL
+			}
+		}
 	}
 	if !r.Etcd.HasLeader {
 		r.Recovery = s.recoverySource(m)
@@ -64,8 +70,10 @@ func (m Member) dataDir() api.DataDir {
 	switch {
 	case m.isUnmounted:
 		return api.DataDir{State: api.DataDirUnmounted, Path: "/data"}
+	case m.lacks != "":
+		return api.DataDir{State: api.DataDirBroken, Path: "/data", Lacks: m.lacks, Blocked: true}
 	case m.data == noData && !m.cannotStart():
-		return api.DataDir{State: api.DataDirMissing, Blocked: m.hasRemains}
+		return api.DataDir{State: api.DataDirMissing}
 	}
 	return api.DataDir{State: api.DataDirPresent}
 }
@@ -84,7 +92,8 @@ func (s State) repository(m Member) api.Repository {
 func (s State) recoverySource(m Member) api.RecoverySource {
 	source := api.RecoverySource{Text: "examined", Snapshot: "/last.snap", NeedsSnapshot: m.lacksEtcd}
 	if m.hasData() {
-		source.Complete, source.Timeline, source.LSN = !m.isFenced, 1, uint64(m.data)
+		isChecked := s.repository(m).State != api.RepositoryUnreachable
+		source.Complete, source.Timeline, source.LSN = !m.isFenced && isChecked, 1, uint64(m.data)
 	}
 	if m.cannotStart() {
 		source.Unusable = "its WAL is missing"

@@ -109,12 +109,13 @@ func (s State) apply(step api.NextStep) (State, error) {
 		}
 		s.Members[i].replace(on)
 	case runs("reinit"):
-		s.member(argument).hasRemains = false
+		s.member(argument).moveRemainsAside()
 	case runs("failover"):
 		s.promote(s.member(step.Node))
 	case runs("restore --to latest"):
 		m := s.member(step.Node)
-		m.data, m.hasRemains = s.archiveEnd(*m), false
+		m.data = s.restoreEnd(*m)
+		m.moveRemainsAside()
 		s.promote(m)
 	case runs("recover quorum"), runs("snapshot restore"):
 		s.startGeneration(s.member(step.Node))

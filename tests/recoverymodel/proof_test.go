@@ -125,8 +125,9 @@ func TestNoNodeIsErasedWithoutPrimary(t *testing.T) {
 					t.Fatalf("%s advises %s in %+v: %s", name, command, s, text)
 				}
 			}
-			if s.count(func(m Member) bool { return !m.IsWitness && m.power == on && m.dataDir().State == api.DataDirMissing }) == 2 &&
-				(strings.Contains(status.Promise.Text, "every acknowledged") || !status.Conditions.Has(api.CodeDataMissing)) {
+			isReported := status.Conditions.Has(api.CodeDataMissing) || status.Conditions.Has(api.CodeDataBroken)
+			if s.count(func(m Member) bool { return !m.IsWitness && m.power == on && m.dataDir().IsAbsent() && !m.isUnmounted }) == 2 &&
+				(strings.Contains(status.Promise.Text, "every acknowledged") || !isReported) {
 				t.Fatalf("%s hides the missing data in %+v: %s; %s", name, s, status.Verdict, status.Promise.Text)
 			}
 		}
@@ -156,5 +157,49 @@ func TestUnknownFactLosesNothing(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestBrokenDataIsReported(t *testing.T) {
+	for name, s := range Starts() {
+		for _, m := range s.Members {
+			if m.lacks == "" || !m.votes() || !s.HasQuorum() {
+				continue
+			}
+			if status := s.Status(m.Name); !status.Conditions.On(m.Name).Has(api.CodeDataBroken) {
+				t.Fatalf("%s: %s says: %s", name, m.Name, status.Verdict)
+			}
+		}
+	}
+}
+
+func TestHolderOfNewestCopyIsNeverStopped(t *testing.T) {
+	for s, statuses := range reachable() {
+		newest := func(m Member) int { return max(m.data, s.restoreEnd(m)) }
+		for name, steps := range statuses {
+			for _, step := range steps {
+				for _, stopped := range step.StopFirst {
+					if m := *s.member(stopped); step.Node != "" && !m.isUnmounted && newest(m) > newest(*s.member(step.Node)) {
+						t.Fatalf("%s stops %s: %+v in %+v", name, stopped, step, s)
+					}
+				}
+			}
+		}
+	}
+}
+
+// Only the witness has seen what the host had, and the other data node is asked.
+func TestCopyOfSwitchedOffHostIsNamed(t *testing.T) {
+	s := Starts()["backups local, lagging, n1 without base, n2 intact, w intact"]
+	seen := map[string]api.Repository{"n1": s.Reports()["n1"].Repository}
+	s = s.stop([]string{"n1"})
+	reports := s.Reports()
+	witness := reports["w"]
+	witness.SeenRepositories = seen
+	reports["w"] = witness
+	steps := s.evaluate("n2", reports).Next
+	last := steps[len(steps)-1]
+	if steps[0].Action != api.StepStartHost || last.Loses == "" || !strings.Contains(last.Text, "the backup repository of n1") {
+		t.Errorf("status says %q", steps.Lines())
 	}
 }

@@ -33,7 +33,9 @@ type Member struct {
 	IsWitness bool
 	power     power
 
-	data, repository int // where the WAL of the database and of the local repository ends
+	data, repository int    // where the WAL of the database and of the local repository ends
+	remainingWAL     int    // where the WAL of a database that cannot start ends
+	lacks            string // the part that a broken database has lost
 	hasRemains       bool
 	looksWhole       bool // the remains pass for a database, until PostgreSQL starts
 	isUnmounted      bool
@@ -47,6 +49,12 @@ func (m Member) votes() bool { return m.power == on && !m.lacksEtcd && !m.isFenc
 func (m Member) cannotStart() bool { return m.hasRemains && m.looksWhole }
 
 func (m Member) hasData() bool { return m.data != noData && !m.isUnmounted }
+
+func (m *Member) breakData() { m.data, m.hasRemains = noData, true }
+
+func (m *Member) moveRemainsAside() {
+	m.hasRemains, m.remainingWAL, m.lacks = false, noData, ""
+}
 
 // Backups names where the repository is.
 type Backups string
@@ -88,8 +96,18 @@ var faults = []fault{
 		m.isReverted, m.data, m.repository = true, min(m.data, atSnapshot), min(m.repository, atSnapshot)
 	}},
 	{"without data", true, func(m *Member) { m.data = noData }},
-	{"with remains of data", true, func(m *Member) { m.data, m.hasRemains = noData, true }},
-	{"unable to start", true, func(m *Member) { m.data, m.hasRemains, m.looksWhole = noData, true, true }},
+	{"without base", true, func(m *Member) {
+		m.remainingWAL, m.lacks = m.data, "base"
+		m.breakData()
+	}},
+	{"with an empty pg_wal", true, func(m *Member) {
+		m.lacks = "pg_wal"
+		m.breakData()
+	}},
+	{"unable to start", true, func(m *Member) {
+		m.remainingWAL, m.looksWhole = m.data, true
+		m.breakData()
+	}},
 	{"with a new disk", true, func(m *Member) { m.data, m.repository = noData, noData }},
 	{"unmounted", true, func(m *Member) { m.isUnmounted = true }},
 }
@@ -161,6 +179,14 @@ func (s State) archiveEnd(m Member) int {
 	return m.repository
 }
 
+// restoreEnd returns how far a restore on m gets now, with its remaining WAL.
+func (s State) restoreEnd(m Member) int {
+	if s.archiveEnd(m) == noData {
+		return noData
+	}
+	return max(s.archiveEnd(m), m.remainingWAL)
+}
+
 // newestSurviving returns the end of the longest WAL that an operator can bring within reach.
 func (s State) newestSurviving() (end int) {
 	if s.Backups == OffSite || s.Backups == Unreachable {
@@ -169,6 +195,9 @@ func (s State) newestSurviving() (end int) {
 	for _, m := range s.Members {
 		if m.power == on || m.power == off {
 			end = max(end, m.data, m.repository)
+			if s.Backups != Absent && s.Backups != UnreachableForGood { // WAL is useless without a backup
+				end = max(end, m.remainingWAL)
+			}
 		}
 	}
 	return end

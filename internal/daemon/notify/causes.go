@@ -12,7 +12,8 @@ import (
 // Each of these groups includes the one before, so a first cause explains all that follows from it.
 var (
 	storageLost = []api.Code{
-		api.CodeDiskFailed, api.CodeDiskFull, api.CodeDiskUnmounted, api.CodeDataMissing, api.CodeDiskRolledBack, api.CodeEtcdDataLost,
+		api.CodeDiskFailed, api.CodeDiskFull, api.CodeDiskUnmounted, api.CodeDataMissing, api.CodeDataBroken, api.CodeDiskRolledBack,
+		api.CodeEtcdDataLost,
 	}
 	cannotRun    = slices.Concat(storageLost, []api.Code{api.CodeMemberUnreachable, api.CodeReplicaDiverged})
 	notRunning   = slices.Concat(cannotRun, []api.Code{api.CodePostgresStopped})

@@ -51,7 +51,7 @@ func (t *Telemetry) cachedReport(ctx context.Context) api.Recent {
 // BuildReport collects this node's state. It needs no quorum and no peer, and returns within a second or two even if a component hangs.
 func (t *Telemetry) BuildReport(ctx context.Context) api.Report {
 	r := api.Report{Name: t.Config.Name, Role: t.Config.Role, Version: api.Version, PID: os.Getpid(), At: time.Now(),
-		StatedAddr: t.Config.Address, Reaches: t.Peers.SteadilyReached(),
+		StatedAddr: t.Config.Address, Reaches: t.Peers.SteadilyReached(), SeenRepositories: t.LastKnown().Repositories,
 		Started: t.parts.Started, Waiting: t.WaitReason(), Generation: t.Generations().Joined,
 		Conditions: slices.Concat(t.Conditions(), t.diskConditions(), t.jobs.conditions(), t.Findings())}
 	if t.Config.Role == cluster.RoleData {
@@ -101,8 +101,11 @@ func (t *Telemetry) reportDataNode(ctx context.Context, r *api.Report) {
 	r.Postgres = t.PostgresReport(ctx, t.Config.Address, t.Config.Ports.Patroni)
 	r.Postgres.Work = t.Work(r.Name)
 	r.DataDir = t.parts.Programs.DataDir(ctx)
-	if r.DataDir.State != api.DataDirMissing && r.DataDir.State != api.DataDirUnmounted { // PostgreSQL's message would hide the cause
+	if !r.DataDir.IsAbsent() { // PostgreSQL's message would hide the cause
 		r.Postgres.Failure = t.parts.Databases.NotRunningReason(r.Postgres)
+		if r.Postgres.Role == "" && r.Postgres.Failure == "" { // Patroni waits for ever for a server that refuses every login
+			r.Postgres.Failure = api.Printable(t.parts.Watcher.Latest().LostFiles)
+		}
 	}
 	if t.parts.Keeper.IsInstalled() {
 		p := t.parts.Watcher.Latest()

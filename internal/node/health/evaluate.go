@@ -68,6 +68,9 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 		if self.OutOfService != "" {
 			member.Data = api.DataState{Reported: reports[m.Name].Damage}
 		}
+		if !member.Reachable && o.leader == "" {
+			member.SeenRepository = findSeenRepository(m.Name, n.LastKnown().Repositories, reports)
+		}
 		o.members = append(o.members, member)
 		o.reported = append(o.reported, reportedConditions(n, m.Name, reports)...)
 	}

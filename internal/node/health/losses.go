@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -22,6 +23,8 @@ func lossConditions(o observation, f nextstep.Facts, m api.MemberStatus) (out ap
 	switch {
 	case m.DataDir.State == api.DataDirUnmounted:
 		add(api.CodeDiskUnmounted, fmt.Sprintf("the data disk of %s is not mounted", m.Name))
+	case m.DataDir.State == api.DataDirBroken && !isFilled:
+		add(api.CodeDataBroken, nextstep.DescribeBroken(m))
 	case m.DataDir.State == api.DataDirMissing && !isFilled:
 		add(api.CodeDataMissing, "the data of "+m.Name+" is missing")
 	}
@@ -48,4 +51,16 @@ func withReplacement(f nextstep.Facts, silent api.Conditions) api.Conditions {
 		}
 	}
 	return silent
+}
+
+// findSeenRepository returns the newest that this node or another one remembers of a member.
+func findSeenRepository(name string, own map[string]api.Repository, reports map[string]api.Report) api.Repository {
+	seen := own[name]
+	for _, r := range reports {
+		other := r.SeenRepositories[name]
+		if cmp.Or(api.ComparePositions(other.Reach(), seen.Reach()), api.ComparePositions(other.OwnWAL, seen.OwnWAL)) > 0 {
+			seen = other
+		}
+	}
+	return seen
 }

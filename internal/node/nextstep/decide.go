@@ -162,6 +162,8 @@ func rescue(f Facts) (steps api.NextSteps) {
 		switch {
 		case m.DataDir.State == api.DataDirUnmounted:
 			steps = append(steps, mountDisk(m))
+		case m.DataDir.State == api.DataDirBroken:
+			steps = append(steps, repairDataDir(m))
 		case failsToStart(m):
 			steps = append(steps, repairPostgres(m))
 		}

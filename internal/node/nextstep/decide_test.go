@@ -27,6 +27,7 @@ func healthyFacts() Facts {
 func TestDecide(t *testing.T) {
 	type member = *api.MemberStatus
 	damage := api.DataState{Damage: []datacheck.Finding{{Fault: datacheck.MissingFile}}}
+	broken := api.DataDir{State: api.DataDirBroken, Lacks: "base", Blocked: true}
 	silence := func(m member) { *m = api.MemberStatus{Name: m.Name, Role: m.Role, Etcd: m.Etcd} }
 	losePrimary := func(f *Facts) {
 		f.Primary, f.FailoverBlocker = "", "n2 is not in sync yet"
@@ -65,6 +66,8 @@ func TestDecide(t *testing.T) {
 		}, "start_host n1; wait; repair_host n2"},
 		"the replica cannot start": {func(f *Facts, _, n2 member) { losePrimary(f); n2.Postgres, n2.StartFailure = "", "PANIC" },
 			"start_host n1; repair_host n2; run n2 pgha restore --to latest"},
+		"a broken replica":              {func(_ *Facts, _, n2 member) { n2.Postgres, n2.DataDir = "", broken }, "run n1 pgha reinit n2"},
+		"a broken primary still serves": {func(_ *Facts, n1, n2 member) { n1.DataDir, n2.Astray = broken, "forked" }, "repair_host n1"},
 		"no data, in maintenance": {func(f *Facts, _, n2 member) {
 			losePrimary(f)
 			n2.Postgres, n2.DataDir.State, n2.Maintenance = "", api.DataDirMissing, &cluster.Maintenance{}
@@ -94,6 +97,27 @@ func TestDecide(t *testing.T) {
 		}
 		if got := strings.Join(steps, "; "); got != c.want {
 			t.Errorf("%s: %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestNodeThatNeverStartsKeepsNewestCopy(t *testing.T) {
+	at := func(lsn uint64) gate.Position { return gate.Position{Timeline: 1, LSN: lsn} }
+	for name, c := range map[string]struct {
+		ownWAL, continued uint64
+		want              string
+	}{
+		"older than the replica":    {90, 90, "ask another one, which has all its commits"},
+		"newer than the replica":    {200, 200, "pgha restore --to latest"},
+		"newer, after a gap":        {200, 0, "only if its disks are lost for good"},
+		"its WAL could not be read": {0, 0, "only if its disks are lost for good"},
+	} {
+		f := healthyFacts()
+		f.Primary, f.FailoverBlocker = "", "n2 is not in sync yet"
+		n1 := &f.Members[0]
+		n1.Postgres, n1.Repository.OwnWAL, n1.Repository.Continued = "", at(c.ownWAL), at(c.continued)
+		if steps := Decide(f); steps[0].Action != api.StepWait || !strings.Contains(steps.String(), c.want) {
+			t.Errorf("%s: %s", name, steps)
 		}
 	}
 }

@@ -6,6 +6,7 @@
 //   - The command of a step accepts the state in which it is advised.
 //   - Silence proves nothing. A step that gives up a node comes after the step that brings it back, and names it in IfLost.
 //   - While a node that answers has not said what it holds, no step gives up data.
+//   - No step stops the holder of the newest copy, and a step that loses commits names each newer copy that is known.
 //   - No node is reset, replaced or copied again unless a primary without known damage serves.
 package nextstep
 

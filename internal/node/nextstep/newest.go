@@ -15,7 +15,7 @@ import (
 func continueWithNewest(f Facts, rescues api.NextSteps) api.NextSteps {
 	for _, m := range f.Members {
 		if unknown := describeUnknown(f, m); unknown != "" {
-			return awaitReport(m, unknown)
+			return awaitReport(f, m, unknown)
 		}
 	}
 	var lost []string
@@ -27,9 +27,11 @@ func continueWithNewest(f Facts, rescues api.NextSteps) api.NextSteps {
 	steps := reachRepository(f)
 	switch {
 	case hasHolder && (!hasArchive || !hasMore(archive, holder)):
-		return append(steps, promote(f, holder).giveUp(lost))
+		newer := DescribeNewerCopies(f.Members, holder.Name, newestCopy(holder))
+		return append(steps, promote(f, holder).naming(newer).giveUp(lost))
 	case hasArchive:
-		return append(steps, restore(f, archive).giveUp(lost))
+		newer := DescribeNewerCopies(f.Members, archive.Name, archive.Repository.Reach())
+		return append(steps, restore(f, archive).naming(newer).giveUp(lost))
 	case !slices.ContainsFunc(f.Members, func(m api.MemberStatus) bool { return isDataNode(m) && m.Reachable }):
 		steps = append(steps, rebuild(f).giveUp(lost))
 	}
@@ -56,26 +58,12 @@ func describeUnknown(f Facts, m api.MemberStatus) string {
 	return ""
 }
 
-// awaitReport leaves it to the operator to turn a node that never reports, as on a disk that hangs, into a silent one.
-func awaitReport(m api.MemberStatus, unknown string) api.NextSteps {
-	text := fmt.Sprintf("if that lasts, run pgha doctor on %s; if that node cannot be repaired, power it off, and ask another one", m.Name)
-	return append(wait("wait: "+unknown), api.NextStep{Action: api.StepRepairHost, Node: m.Name, Text: text})
-}
-
 // walEnd returns the end of the node's WAL, which is zero if unknown.
 func walEnd(m api.MemberStatus) gate.Position {
 	if m.Recovery.LSN != 0 || m.Postgres == "" {
 		return gate.Position{Timeline: m.Recovery.Timeline, LSN: m.Recovery.LSN}
 	}
 	return gate.Position{Timeline: m.Timeline, LSN: m.LSN}
-}
-
-func archiveEnd(m api.MemberStatus) gate.Position {
-	return gate.Position{Timeline: m.Repository.Timeline, LSN: m.Repository.LSN}
-}
-
-func comparePositions(a, b gate.Position) int {
-	return cmp.Or(cmp.Compare(a.Timeline, b.Timeline), cmp.Compare(a.LSN, b.LSN))
 }
 
 // newestData returns the node whose database has the most commits. A node's belief that it has them all counts less than its WAL,
@@ -94,7 +82,7 @@ func newestData(f Facts) (api.MemberStatus, bool) {
 	return slices.MaxFunc(holders, func(a, b api.MemberStatus) int {
 		byWAL := 0
 		if walEnd(a).LSN != 0 && walEnd(b).LSN != 0 {
-			byWAL = comparePositions(walEnd(a), walEnd(b))
+			byWAL = api.ComparePositions(walEnd(a), walEnd(b))
 		}
 		return cmp.Or(byWAL, node.CompareBools(a.OutOfService != api.CodeDiskRolledBack, b.OutOfService != api.CodeDiskRolledBack),
 			node.CompareBools(!a.Data.IsDamaged(), !b.Data.IsDamaged()),
@@ -111,19 +99,22 @@ func newestRepository(f Facts) (api.MemberStatus, bool) {
 		return api.MemberStatus{}, false
 	}
 	return slices.MaxFunc(nodes, func(a, b api.MemberStatus) int {
-		return cmp.Or(a.Repository.Compare(b.Repository),
+		return cmp.Or(api.ComparePositions(a.Repository.Reach(), b.Repository.Reach()),
 			node.CompareBools(a.DataDir.State != api.DataDirUnmounted, b.DataDir.State != api.DataDirUnmounted),
 			node.CompareBools(isInService(a), isInService(b)))
 	}), true
 }
 
-// hasMore reports whether the repository of archive has commits that holder can replay from neither its WAL nor its own repository.
+// hasMore reports whether a restore on archive gets commits that holder can replay from neither its WAL nor its own repository.
 func hasMore(archive, holder api.MemberStatus) bool {
-	isShared := !archive.Repository.Local && holder.Repository.State == api.RepositoryRestorable
-	if isShared || hasData(archive) || walEnd(holder).LSN == 0 {
+	if hasData(archive) || walEnd(holder).LSN == 0 {
 		return false
 	}
-	return comparePositions(archiveEnd(archive), walEnd(holder)) > 0 && archive.Repository.Compare(holder.Repository) > 0
+	reach := archive.Repository.Reach()
+	if !archive.Repository.Local && holder.Repository.State == api.RepositoryRestorable { // both read the same repository
+		reach = archive.Repository.Continued
+	}
+	return api.ComparePositions(reach, newestCopy(holder)) > 0
 }
 
 func reachRepository(f Facts) api.NextSteps {
@@ -144,7 +135,7 @@ func promote(f Facts, holder api.MemberStatus) choice {
 		return startGeneration(f, holder)
 	case holder.Remote:
 		return moveSite(f, holder)
-	case comparePositions(archiveEnd(holder), walEnd(holder)) > 0 && walEnd(holder).LSN != 0:
+	case api.ComparePositions(holder.Repository.End(), walEnd(holder)) > 0 && walEnd(holder).LSN != 0:
 		c := startGeneration(f, holder)
 		c.reason = "the backup repository has commits that " + holder.Name + " lacks, and a failover would not replay them"
 		return c
@@ -191,15 +182,24 @@ func startGeneration(f Facts, m api.MemberStatus) choice {
 	return c
 }
 
-// restore fills the data directory of m from its repository. That needs a quorum, without the nodes that have older data.
+// restore fills the data directory of m from its repository and its remaining WAL. That needs a quorum, without the nodes whose
+// data the command cannot prove to be older.
 func restore(f Facts, m api.MemberStatus) choice {
 	if m.DataDir.State == api.DataDirUnmounted {
 		return choice{NextStep: mountDisk(m), reason: "if the disk of " + m.Name + " is lost, the backups can be restored onto an empty one"}
 	}
-	older := f.membersWhere(func(other api.MemberStatus) bool { return isInService(other) && hasData(other) })
+	older := f.membersWhere(func(other api.MemberStatus) bool {
+		isOlder := other.Version == m.Version && other.Repository.OwnWAL.LSN != 0 && !other.WALGrows && m.Repository.Covers(dataEnd(other))
+		return isInService(other) && hasData(other) && !isOlder
+	})
 	voters, votes := api.CountVoters(f.Members)
 	_, lostVotes := api.CountVoters(older)
 	reason := fmt.Sprintf("the backups on %s reach until %s", m.Name, api.TargetTime(m.Repository.Until))
+	loses := "the commits that were not archived"
+	if m.Repository.Continued.LSN != 0 {
+		reason += ", and its remaining WAL continues them"
+		loses = "any commits that neither these backups nor that WAL has"
+	}
 	if f.Quorum == QuorumLost || !isInService(m) || votes-lostVotes <= voters/2 {
 		c := startGeneration(f, m)
 		if c.Action == api.StepRun {
@@ -211,7 +211,7 @@ func restore(f Facts, m api.MemberStatus) choice {
 		return leaveMaintenance(m)
 	}
 	c := choice{NextStep: run(m.Name, "pgha restore --to latest"), reason: reason}
-	c.StopFirst, c.Loses = names(older), "the commits that were not archived"
+	c.StopFirst, c.Loses = names(older), loses
 	return c
 }
 

@@ -18,6 +18,9 @@ const (
 // restoreRedundancy returns the steps for the most urgent gap of a cluster that serves. Data nodes come before the witness, because
 // in strict mode writes wait for them.
 func restoreRedundancy(f Facts) api.NextSteps {
+	if primary := f.member(f.Primary); primary.DataDir.State == api.DataDirBroken {
+		return leaveBrokenPrimary(primary)
+	}
 	members := slices.Concat(f.membersWhere(isDataNode), f.membersWhere(func(m api.MemberStatus) bool { return !isDataNode(m) }))
 	var pending api.NextSteps
 	for _, m := range members {
@@ -81,6 +84,9 @@ func restartReplica(f Facts, m api.MemberStatus) api.NextSteps {
 	case f.Paused: // a paused Patroni starts and copies nothing
 		return api.NextSteps{run(f.commandNode(), "pgha resume")}
 	case needsCopy:
+		if m.DataDir.State == api.DataDirBroken {
+			reinit.Text = "move that directory aside, and copy the primary: " + reinit.Command
+		}
 		return unlessLastIntactCopy(f, m, reinit)
 	case m.Data.IsDamaged():
 		return nil
@@ -108,11 +114,21 @@ func Replace(f Facts, m api.MemberStatus) api.NextSteps {
 
 // unlessLastIntactCopy returns step, which replaces the data of m by the primary's, unless the primary's is damaged.
 func unlessLastIntactCopy(f Facts, m api.MemberStatus, step api.NextStep) api.NextSteps {
+	if primary := f.member(f.Primary); isDataNode(m) && primary.DataDir.State == api.DataDirBroken {
+		return leaveBrokenPrimary(primary)
+	}
 	facts := keep.Facts{Occasion: keep.Reinit, Node: m.Name, Primary: f.Primary, PrimaryData: f.member(f.Primary).Data, Discard: true}
 	if isDataNode(m) && keep.Decide(facts).Action == keep.Stay {
 		return repairDamage(f)
 	}
 	return api.NextSteps{step}
+}
+
+// leaveBrokenPrimary is for a primary that still serves from its memory and its open files.
+func leaveBrokenPrimary(m api.MemberStatus) api.NextSteps {
+	text := fmt.Sprintf("keep every node's data; if %s was only moved, move it back; otherwise run on %s: "+
+		"systemctl stop pgha; systemctl start pgha, so that a replica takes over or pgha status names a restore", m.DataDir.Lacks, m.Name)
+	return api.NextSteps{{Action: api.StepRepairHost, Node: m.Name, Text: text}}
 }
 
 func repairDamage(f Facts) api.NextSteps {

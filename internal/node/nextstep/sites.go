@@ -45,7 +45,11 @@ func afterSiteLoss(f Facts) api.NextSteps {
 func finishSiteMove(f Facts) api.NextSteps {
 	silent := f.membersWhere(func(m api.MemberStatus) bool { return !m.Reachable && m.Site == f.Sites.Active })
 	step := run(f.Self, moveCommand)
-	step.Text = "site " + f.Sites.Active + " still has etcd's voters; if it stays down, finish with " + moveCommand
+	if source := f.member(f.Self).Recovery; source.Text != "" && !source.Complete {
+		step.Command, step.Loses = moveCommand+" --allow-data-loss", "any commits that "+f.Self+" lacks"
+		step.IfLost = names(silent)
+	}
+	step.Text = "site " + f.Sites.Active + " still has etcd's voters; if it stays down, finish with " + step.Command
 	return append(StartHosts(names(silent)...), step)
 }
 

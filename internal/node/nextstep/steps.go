@@ -36,6 +36,17 @@ func mountDisk(m api.MemberStatus) api.NextStep {
 	return api.NextStep{Action: api.StepMountDisk, Node: m.Name, Text: text}
 }
 
+// DescribeBroken says what a broken data directory has lost.
+func DescribeBroken(m api.MemberStatus) string {
+	return fmt.Sprintf("the data directory of %s has lost %s, and cannot start", m.Name, m.DataDir.Lacks)
+}
+
+func repairDataDir(m api.MemberStatus) api.NextStep {
+	text := fmt.Sprintf("keep %s running, and delete nothing in %s, which may have the newest commits; if %s was only moved, move it back",
+		m.Name, m.DataDir.Path, m.DataDir.Lacks)
+	return api.NextStep{Action: api.StepRepairHost, Node: m.Name, Text: text}
+}
+
 func repairPostgres(m api.MemberStatus) api.NextStep {
 	return api.NextStep{Action: api.StepRepairHost, Node: m.Name, Text: m.DescribeStopped() + ": " + startFailure(m)}
 }
@@ -44,6 +55,14 @@ func repairPostgres(m api.MemberStatus) api.NextStep {
 type choice struct {
 	api.NextStep
 	reason string
+}
+
+// naming adds the copies that get further than the choice.
+func (c choice) naming(newer string) choice {
+	if newer != "" && c.Loses != "" {
+		c.reason = strings.TrimSuffix(newer+"; "+c.reason, "; ")
+	}
+	return c
 }
 
 // giveUp words the choice, which applies only if the nodes in lost cannot be brought back. The command comes last, for copying.

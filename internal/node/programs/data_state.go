@@ -23,21 +23,22 @@ type dataDirObservation struct {
 	info          patroni.DataDirInfo
 	unmounted     string // a mount point
 	unreadable    bool
-	lacksWAL      bool
 	upgraded      bool // pg_upgrade has renamed pg_control, and the data is in the new version's directory
 	hasPrimary    bool
 	patroniGaveUp bool
 }
 
-// decideDataDir classifies a data directory. Missing data justifies a restore, so a doubt leaves the state unknown.
+// decideDataDir classifies a data directory. Missing or broken data justifies a restore, so a doubt leaves the state unknown.
 func decideDataDir(o dataDirObservation) api.DataDir {
 	switch {
 	case o.unmounted != "":
 		return api.DataDir{State: api.DataDirUnmounted, Path: o.unmounted}
-	case o.info.State == patroni.DataDirValid && !o.lacksWAL:
+	case o.info.State == patroni.DataDirValid && o.info.Lacks == "":
 		return api.DataDir{State: api.DataDirPresent, Path: o.dir}
 	case o.unreadable, o.upgraded, o.info.Unfinished == patroni.OperationRewind && o.hasPrimary:
 		return api.DataDir{Path: o.dir}
+	case o.info.Lacks != "":
+		return api.DataDir{State: api.DataDirBroken, Path: o.dir, Lacks: o.info.Lacks, Blocked: true}
 	}
 	hasRemains := o.info.State != patroni.DataDirEmpty && o.info.Unfinished == ""
 	return api.DataDir{State: api.DataDirMissing, Path: o.dir, Blocked: hasRemains || o.patroniGaveUp}
@@ -60,7 +61,7 @@ func (m *Manager) inspectDataDir() api.DataDir {
 	dir := m.n.Config.Postgres.DataDir
 	info, err := patroni.InspectDataDir(dir)
 	o := dataDirObservation{
-		dir: dir, info: info, unmounted: m.unmountedDisk(), lacksWAL: isAbsentOrEmpty(filepath.Join(dir, "pg_wal")),
+		dir: dir, info: info, unmounted: m.unmountedDisk(),
 		hasPrimary: m.n.World().ViewFresh && m.n.World().View.Leader != "", patroniGaveUp: m.Patroni.Status().State == supervisor.Failed,
 	}
 	if info.State != patroni.DataDirValid {

@@ -230,6 +230,9 @@ func (m *Manager) mustWait(w node.World) (bool, string) {
 	if err := m.CheckMounted(); err != nil {
 		return true, "waiting for a disk: " + err.Error()
 	}
+	if info, err := patroni.InspectDataDir(m.n.Config.Postgres.DataDir); err == nil && info.StartDoesHarm() {
+		return true, "the data directory has lost " + info.Lacks + ", and is left as it is"
+	}
 	waitReason := m.host.Holds.Reason()
 	return waitReason != "", waitReason
 }

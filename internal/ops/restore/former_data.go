@@ -138,7 +138,7 @@ func (m *Manager) expireFormerData(ctx context.Context, watch *formerDataWatch) 
 			return "", ""
 		}
 		age := watch.age(all[0], m.n.Clock(), time.Now())
-		isIntact := err == nil && live.State == patroni.DataDirValid
+		isIntact := err == nil && live.State == patroni.DataDirValid && live.Lacks == ""
 		return decideFormerExpiry(state.Current, all, isIntact, space.Free, space.Total, all[0].at.Add(age))
 	}
 	if name, _ := due(*m.state.Cached()); name == "" {

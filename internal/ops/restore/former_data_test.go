@@ -148,7 +148,11 @@ func writeMinimalData(t *testing.T, dir string) {
 		Version, Catalog, State uint32
 	}{7000000000000000001, 1300, 202209061, 1})
 	must.Succeed(t, err)
-	must.Succeed(t, os.MkdirAll(filepath.Join(dir, "global"), 0o700))
+	for _, name := range []string{"base/5/PG_VERSION", "global/pg_filenode.map", "pg_xact/0000", "pg_multixact/offsets/0000",
+		"pg_multixact/members/0000", "pg_wal/000000010000000000000001"} {
+		must.Succeed(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
+		must.Succeed(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+	}
 	must.Succeed(t, os.WriteFile(filepath.Join(dir, "global", "pg_control"), control, 0o600))
 	must.Succeed(t, os.WriteFile(filepath.Join(dir, "PG_VERSION"), []byte("15\n"), 0o600))
 }
@@ -171,6 +175,9 @@ func TestFormerDataOutlastsDamage(t *testing.T) {
 		}
 	}
 	expectKept("the live data is lost", true)
+	writeMinimalData(t, n.Config.Postgres.DataDir)
+	must.Succeed(t, os.RemoveAll(filepath.Join(n.Config.Postgres.DataDir, "base")))
+	expectKept("the live data has lost base", true)
 	writeMinimalData(t, n.Config.Postgres.DataDir)
 	n.SetWorld(node.World{Data: map[string]api.DataState{"n1": {Reported: "invalid page"}}})
 	expectKept("the primary is damaged", true)

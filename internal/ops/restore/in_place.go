@@ -479,7 +479,9 @@ func (op operation) forkTo(timeline uint32) (fork timelineFork, former string) {
 	case op.Discard:
 		return fork, "the former data was overwritten"
 	}
-	fork.Aside = op.Aside
+	if !op.keepsFormerData() {
+		fork.Aside = op.Aside
+	}
 	return fork, "the former data is in " + op.Aside
 }
 
@@ -673,6 +675,11 @@ func (m *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, op ope
 	}
 	if op.Discard || op.WasEmpty {
 		out.Aside, out.Until = "", time.Time{}
+		return out, nil
+	}
+	if op.keepsFormerData() {
+		out.Until = time.Time{}
+		run.Report("the former data is in %s on %s, and may have newer commits; pgha never deletes it", out.Aside, op.Node)
 		return out, nil
 	}
 	run.Report("the former data is in %s on %s; it is deleted at %s, or earlier if disk space runs low", out.Aside, op.Node, formatTime(out.Until))

@@ -30,7 +30,7 @@ func isEmptyData(dir string) bool {
 // hasDatabase reports whether this node's data directory holds more than remains. When in doubt it returns true.
 func (m *Manager) hasDatabase() bool {
 	info, err := patroni.InspectDataDir(m.n.Config.Postgres.DataDir)
-	return err != nil || info.State == patroni.DataDirValid
+	return err != nil || info.State == patroni.DataDirValid && info.Lacks == ""
 }
 
 // makeParents creates the missing directories above the workspace and the data directory. Existing ones stay as they are.

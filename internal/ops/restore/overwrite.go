@@ -26,6 +26,9 @@ func (op operation) isOverwriting() bool { return op.Discard && op.Phase == phas
 // checkOverwrite checks, while the data is still intact, that the archived WAL reaches the recovery target.
 func (m *Manager) checkOverwrite(ctx context.Context, op operation, control pgtool.Control) error {
 	plan, err := m.planOverwrite(ctx, op.Target.target())
+	if err == nil {
+		_, err = m.withRemainingWAL(ctx, op, plan) // only for its checks
+	}
 	if err != nil || control.Timeline == 0 { // without WAL, no commit can be overwritten
 		return err
 	}

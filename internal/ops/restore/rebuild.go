@@ -107,6 +107,9 @@ func (m *Manager) rebuild(ctx context.Context, _ node.None) (out Result, err err
 		defer claim.Release()
 	}
 	if op.isOverwriting() {
+		if err := m.archiveBeforeOverwrite(ctx, op); err != nil {
+			return out, err
+		}
 		return m.overwrite(ctx, op)
 	}
 	if m.host.IsDatabaseRunning() {
@@ -144,7 +147,8 @@ func (m *Manager) archiveRemainingWAL(ctx context.Context, op operation) (contro
 		return control, err
 	}
 	err = pushPendingWAL(ctx, e, m.n.Config.Postgres.DataDir)
-	if err != nil && (!m.hasDatabase() || op.Rescue != nil && !op.Discard) { // the plan has promised only the archived WAL
+	isExpendable := !m.hasDatabase() && !op.replaysRemainingWAL()
+	if err != nil && (isExpendable || op.Rescue != nil && !op.Discard) { // a rescue replays the WAL from where it is
 		m.n.Log.Warn("cannot archive the WAL of the unusable data", "err", err)
 		return control, nil
 	}
@@ -211,6 +215,9 @@ func (m *Manager) completeCopy(ctx context.Context, op operation, control pgtool
 	plan, err := m.planReplacement(ctx, t)
 	if err == nil {
 		err = checkLastWALArchived(plan, control)
+	}
+	if err == nil {
+		plan, err = m.withRemainingWAL(ctx, op, plan)
 	}
 	if err != nil {
 		return out, err

@@ -25,6 +25,7 @@ const (
 type repositoryWatch struct {
 	m     *Manager
 	since time.Time // the start of the outage
+	wal   ownWAL
 	seen  atomic.Pointer[api.Repository]
 }
 
@@ -69,7 +70,7 @@ func (w *repositoryWatch) read(ctx context.Context) error {
 		return nil
 	}
 	silent := &api.Repository{State: api.RepositoryUnreachable, Problem: "it has not answered yet"}
-	defer time.AfterFunc(firstAnswerTimeout, func() { w.seen.CompareAndSwap(nil, silent) }).Stop()
+	timer := time.AfterFunc(firstAnswerTimeout, func() { w.seen.CompareAndSwap(nil, silent) })
 	e, local, err := w.m.host.OwnRepository(ctx)
 	seen := api.Repository{State: api.RepositoryEmpty}
 	switch {
@@ -79,6 +80,8 @@ func (w *repositoryWatch) read(ctx context.Context) error {
 		seen = describeRepository(w.m.newSelector(ctx).plan(ctx, e, target{archiveEnd: true}))
 	}
 	seen.Local = local
+	timer.Stop() // a long WAL is awaited
+	w.wal.addTo(ctx, &seen, w.m.n.Config.Postgres.DataDir)
 	w.seen.Store(&seen)
 	return nil
 }

@@ -5,11 +5,13 @@ import (
 	"slices"
 
 	"pgha/api"
+	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
+	"pgha/internal/node"
 )
 
-// A rescue is an in-place restore of a cluster without usable data. It cannot first archive the last commits, and it does not wait
-// for data nodes that may be lost for good.
+// A rescue is an in-place restore of a cluster that has no usable data, or only older data than the restore. It cannot first archive the
+// last commits, and it does not wait for data nodes that may be lost for good.
 
 // Outage describes a cluster that has a quorum and no primary.
 type Outage struct {
@@ -28,6 +30,9 @@ type DataNode struct {
 	Data        api.DataDirState
 	CannotStart bool // PostgreSQL fails to start
 	Repository  api.Repository
+	// WAL is the position of a server that runs, and WALGrows is set while it still receives or replays more.
+	WAL      gate.Position
+	WALGrows bool
 }
 
 func (d DataNode) isAbsent() bool { return !d.InService || d.Data == api.DataDirUnmounted }
@@ -37,17 +42,43 @@ func (d DataNode) mayHaveUsableData() bool {
 	return !d.isAbsent() && (d.Data == "" || d.Data == api.DataDirPresent && !d.CannotStart)
 }
 
+// dataEnd returns the end of the node's WAL, or zero if that is unknown or still moves.
+func (d DataNode) dataEnd() gate.Position {
+	if d.Data == "" || d.Repository.OwnWAL.LSN == 0 || d.WALGrows {
+		return gate.Position{}
+	}
+	return api.NewestPosition(d.Repository.OwnWAL, d.WAL)
+}
+
 // Rescue assigns the data nodes their parts in a rescue.
 type Rescue struct {
 	Node string `json:"node"` // restores the data
 	// Absent are the nodes that take no part.
 	Absent []string `json:"absent,omitempty"`
-	// MayBeNewer are the nodes whose data may have commits that the repository lacks.
+	// MayBeNewer are the nodes whose data may have commits that the restore lacks.
 	MayBeNewer []string `json:"may_be_newer,omitempty"`
+	// Reach is how far the repository of Node and its remaining WAL get.
+	Reach gate.Position `json:"reach,omitzero"`
+	// MustReach is the end of the newest usable data, if there is any. That holds until a primary leaves other Traces.
+	MustReach gate.Position `json:"must_reach,omitzero"`
+	Traces    PrimaryTraces `json:"traces,omitzero"`
+
+	newerCopies string // only for the plan
 }
 
-// DecideRescue holds the preconditions of pgha restore --to latest without a primary, and chooses the node with the newest
-// repository. That node then reads the repository itself, because its report may be outdated.
+// PrimaryTraces are the values in etcd of which at least one changes when a primary serves.
+type PrimaryTraces struct {
+	Epoch  uint64 `json:"epoch"`
+	Acked  uint64 `json:"acked"`
+	Optime uint64 `json:"optime"`
+}
+
+func tracesOf(l node.Leadership) PrimaryTraces {
+	return PrimaryTraces{Epoch: l.Record.Epoch, Acked: l.Record.Acked.LSN, Optime: l.View.Status.Optime}
+}
+
+// DecideRescue holds the preconditions of pgha restore --to latest without a primary, and chooses the node whose repository and
+// remaining WAL get furthest. That node then reads both itself, because its report may be outdated.
 func DecideRescue(o Outage) (Rescue, error) {
 	var out Rescue
 	var able []DataNode
@@ -56,16 +87,13 @@ func DecideRescue(o Outage) (Rescue, error) {
 		case d.Name == o.Self && d.Data == api.DataDirUnmounted:
 			return Rescue{}, cluster.Errorf(cluster.CodeConflict,
 				"the data disk of %s is not mounted, and its data may be intact: mount it", d.Name)
-		case d.mayHaveUsableData():
-			return Rescue{}, cluster.Errorf(cluster.CodeConflict,
-				"there is no primary now, and the data on %s may have commits that the repository lacks: to discard them, give --to a time", d.Name)
 		case d.isAbsent():
 			out.Absent = append(out.Absent, d.Name)
+		case d.Data != "" && d.Repository.State == "":
+			return Rescue{}, cluster.Errorf(cluster.CodeUnavailable,
+				"there is no primary now, and the backups and the WAL of %s could not be checked yet: repeat the command", d.Name)
 		case !d.Passive:
 			able = append(able, d)
-		}
-		if d.Data != api.DataDirMissing {
-			out.MayBeNewer = append(out.MayBeNewer, d.Name)
 		}
 	}
 	if len(able) == 0 {
@@ -74,10 +102,31 @@ func DecideRescue(o Outage) (Rescue, error) {
 	}
 	preferred := []string{o.Self, o.LastPrimary} // the last primary may still have WAL to archive
 	best := slices.MaxFunc(able, func(a, b DataNode) int {
-		return cmp.Or(a.Repository.Compare(b.Repository), slices.Index(preferred, a.Name)-slices.Index(preferred, b.Name))
+		byReach := api.ComparePositions(a.Repository.Reach(), b.Repository.Reach())
+		return cmp.Or(byReach, slices.Index(preferred, a.Name)-slices.Index(preferred, b.Name))
 	})
-	out.Node = best.Name
+	out.Node, out.Reach = best.Name, best.Repository.Reach()
+	for _, d := range o.Nodes {
+		isCovered := !d.isAbsent() && best.Repository.Covers(d.dataEnd())
+		switch {
+		case d.mayHaveUsableData() && !isCovered:
+			return Rescue{}, refuseUsableData(d)
+		case d.mayHaveUsableData():
+			out.MustReach = api.NewestPosition(out.MustReach, d.dataEnd())
+		case d.Data != api.DataDirMissing && !isCovered:
+			out.MayBeNewer = append(out.MayBeNewer, d.Name)
+		}
+	}
 	return out, nil
+}
+
+func refuseUsableData(d DataNode) error {
+	finding := "has WAL that the repository lacks"
+	if d.dataEnd().LSN == 0 {
+		finding = "may have commits that the repository lacks, because the two could not be compared"
+	}
+	return cluster.Errorf(cluster.CodeConflict, "there is no primary now, and the data on %s %s: to discard that, give --to a time",
+		d.Name, finding)
 }
 
 // isRescue reports whether a new restore is a rescue. A restore to a time is none while the last primary can run it with all nodes.
@@ -93,6 +142,11 @@ func (req request) isRescue() bool {
 // needs reports whether the operation works on a data node.
 func (op operation) needs(name string) bool {
 	return op.Rescue == nil || !slices.Contains(op.Rescue.Absent, name)
+}
+
+// keepsFormerData reports whether the data that the restore moves aside may have the only copy of commits. It then never expires.
+func (op operation) keepsFormerData() bool {
+	return op.replaysRemainingWAL() && !op.Discard && !op.WasEmpty && slices.Contains(op.Rescue.MayBeNewer, op.Node)
 }
 
 // setTarget sets the operator's target. For a rescue, the latest state is whatever the archive reaches.

@@ -12,19 +12,50 @@ import (
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
+	"pgha/internal/node/nextstep"
 	"pgha/internal/pg/patroni"
 )
 
 // leaderKeyTimeout exceeds the time for which Patroni's leader key outlives a lost primary.
 const leaderKeyTimeout = 2 * time.Minute
 
-// observeOutage asks the data nodes about their copies of the data.
+// firstReadTimeout exceeds the time after which a node reports its repository during an outage, unless its WAL takes longer to read.
+const firstReadTimeout = ordinaryOutage + firstAnswerTimeout + repositoryInterval
+
+// observeOutage asks the data nodes about their copies of the data, and waits for those that are still reading them.
 func observeOutage(ctx context.Context, n *node.Node) Outage {
-	w := n.World()
-	members := slices.DeleteFunc(slices.Clone(w.Members), func(m cluster.Member) bool { return m.Role != cluster.RoleData })
-	reports := n.Peers.FetchReports(ctx, members)
-	reports[n.Config.Name] = n.Report(ctx)
-	return describeOutage(n.Config.Name, w, reports)
+	for start := time.Now(); ; {
+		w := n.World()
+		members := slices.DeleteFunc(slices.Clone(w.Members), func(m cluster.Member) bool { return m.Role != cluster.RoleData })
+		reports := n.Peers.FetchReports(ctx, members)
+		reports[n.Config.Name] = n.Report(ctx)
+		if w.Restoring == nil && isStillReading(reports) && time.Since(start) < firstReadTimeout && poll.Sleep(ctx, time.Second) {
+			continue
+		}
+		for _, m := range members {
+			if _, answers := reports[m.Name]; !answers && answersTasks(ctx, n, m) {
+				reports[m.Name] = api.Report{} // its data is unknown, not absent
+			}
+		}
+		return describeOutage(n.Config.Name, w, reports)
+	}
+}
+
+// isStillReading reports whether there is no primary, and a node has yet to describe its repository and its WAL.
+func isStillReading(reports map[string]api.Report) (isReading bool) {
+	for _, r := range reports {
+		if r.Gate.AdmitsWriters() {
+			return false
+		}
+		isReading = isReading || r.DataDir.State != "" && r.OutOfService == "" && r.Repository.State == ""
+	}
+	return isReading
+}
+
+// answersTasks tells a node that was too busy for a report from one that is off.
+func answersTasks(ctx context.Context, n *node.Node, m cluster.Member) bool {
+	_, err := PreflightTask.RunOn(ctx, n, m, PreflightRequest{})
+	return err == nil
 }
 
 func describeOutage(self string, w node.World, reports map[string]api.Report) Outage {
@@ -34,10 +65,14 @@ func describeOutage(self string, w node.World, reports map[string]api.Report) Ou
 			continue
 		}
 		r, answers := reports[m.Name]
-		o.Nodes = append(o.Nodes, DataNode{
+		d := DataNode{
 			Name: m.Name, InService: answers && r.OutOfService == "", Passive: w.IsPassive(m.Name) || m.Maintenance != nil,
 			Data: r.DataDir.State, CannotStart: r.Postgres.Failure != "", Repository: r.Repository,
-		})
+		}
+		if r.Gate != nil {
+			d.WAL, d.WALGrows = r.Gate.WAL, r.Gate.WALGrows
+		}
+		o.Nodes = append(o.Nodes, d)
 	}
 	return o
 }
@@ -73,6 +108,8 @@ func (op *operation) makeRescue(ctx context.Context, n *node.Node, o Outage) err
 	if len(rescue.Absent) > 0 {
 		highest += patroni.UnrecordedPromotions
 	}
+	rescue.Traces = tracesOf(l)
+	rescue.newerCopies = nextstep.DescribeNewerCopies(n.Status(ctx).Members, rescue.Node, rescue.Reach)
 	op.Rescue, op.Node = &rescue, rescue.Node
 	op.ReservedTimeline = uint32(highest)
 	return nil
@@ -97,14 +134,30 @@ func (op operation) switchTimeline(ctx context.Context, n *node.Node, timeline u
 func (p preflight) describeRescue() string {
 	op := p.next
 	lost := "Later commits are lost."
+	isRestoring := func(d DataNode) bool { return d.Name == op.Node && d.Repository.Continued.LSN != 0 }
+	if slices.ContainsFunc(p.outage.Nodes, isRestoring) {
+		lost = "It then replays the WAL that remains in its data directory. Any later commits are lost."
+	}
 	if !op.Target.ArchiveEnd {
 		lost = fmt.Sprintf("Every commit after %s is discarded.", op.To)
 	}
-	text := fmt.Sprintf("No node in service has usable data. %s restores from the repository, whose WAL was archived until %s. %s",
-		op.Node, formatTime(p.nodeResult.Until), lost)
+	premise := "No node in service has usable data."
+	if op.Rescue.MustReach.LSN != 0 {
+		premise = "No node in service has usable data that is newer than the latest restorable state."
+	}
+	text := fmt.Sprintf("%s %s restores from the repository, whose WAL was archived until %s. %s",
+		premise, op.Node, formatTime(p.nodeResult.Until), lost)
 	if newer := op.Rescue.MayBeNewer; len(newer) > 0 {
 		text += fmt.Sprintf(" %s may hold newer commits: a node that returns with such data moves it aside, and copies the restored data.",
 			api.AndList(newer))
+	}
+	if op.Rescue.newerCopies != "" {
+		text += " A newer copy exists: " + op.Rescue.newerCopies + "."
+	}
+	for _, d := range p.outage.Nodes {
+		if d.Repository.State == api.RepositoryUnreachable {
+			text += " The repository of " + d.Name + " could not be checked, and may have newer commits."
+		}
 	}
 	return text
 }

@@ -7,11 +7,22 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/gate"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
 )
 
 func emptyNode(timeline int, lsn uint64) DataNode {
-	return DataNode{InService: true, Data: api.DataDirMissing, Repository: api.Repository{Timeline: timeline, LSN: lsn}}
+	return DataNode{InService: true, Data: api.DataDirMissing,
+		Repository: api.Repository{State: api.RepositoryRestorable, Timeline: timeline, LSN: lsn}}
+}
+
+// nodeWithWAL has a repository that ends at 5 on timeline 1, and WAL that ends at lsn.
+func nodeWithWAL(data api.DataDirState, lsn uint64) DataNode {
+	d := emptyNode(1, 5)
+	d.Data, d.Repository.OwnWAL = data, gate.Position{Timeline: 1, LSN: lsn}
+	return d
 }
 
 // outageOf is seen from n2, after the loss of the primary n1.
@@ -24,26 +35,45 @@ func TestDecideRescue(t *testing.T) {
 	empty, unmounted := emptyNode(1, 5), DataNode{InService: true, Data: api.DataDirUnmounted}
 	passive := emptyNode(9, 9)
 	passive.Passive = true
+	broken := nodeWithWAL(api.DataDirBroken, 8)
+	broken.Repository.Continued = broken.Repository.OwnWAL
+	stuck := broken
+	stuck.Data = api.DataDirPresent
+	behind := nodeWithWAL(api.DataDirPresent, 4)
+	failing, growing, streamed, unread := nodeWithWAL(api.DataDirPresent, 0), behind, behind, broken
+	failing.CannotStart, growing.WALGrows = true, true
+	streamed.WAL, unread.Repository = gate.Position{Timeline: 1, LSN: 9}, api.Repository{}
 	for name, tc := range map[string]struct {
 		n1, n2 DataNode
 		want   string // the node, the absent nodes and those that may be newer; or the refusal
 	}{
-		"equal repositories":      {empty, empty, "{n1 [] []}"},
-		"more WAL":                {empty, emptyNode(1, 6), "{n2 [] []}"},
-		"a later timeline":        {empty, emptyNode(2, 4), "{n2 [] []}"},
-		"silent":                  {DataNode{}, empty, "{n2 [n1] [n1]}"},
-		"fenced with data":        {DataNode{Data: api.DataDirPresent}, empty, "{n2 [n1] [n1]}"},
-		"fenced without data":     {DataNode{Data: api.DataDirMissing}, empty, "{n2 [n1] []}"},
-		"data that cannot start":  {DataNode{InService: true, Data: api.DataDirPresent, CannotStart: true}, empty, "{n2 [] [n1]}"},
-		"another disk unmounted":  {unmounted, empty, "{n2 [n1] [n1]}"},
-		"a passive node":          {passive, empty, "{n2 [] []}"},
-		"only a passive node":     {DataNode{}, passive, "no data node can become the primary"},
-		"this disk unmounted":     {empty, unmounted, "the data disk of n2 is not mounted"},
-		"usable data":             {DataNode{InService: true, Data: api.DataDirPresent}, empty, "the data on n1 may have commits"},
-		"a node that doesn't say": {DataNode{InService: true, CannotStart: true}, empty, "the data on n1 may have commits"},
+		"equal repositories":                        {empty, empty, "{n1 [] []}"},
+		"more WAL":                                  {empty, emptyNode(1, 6), "{n2 [] []}"},
+		"a later timeline":                          {empty, emptyNode(2, 4), "{n2 [] []}"},
+		"silent":                                    {DataNode{}, empty, "{n2 [n1] [n1]}"},
+		"fenced with data":                          {DataNode{Data: api.DataDirPresent}, empty, "{n2 [n1] [n1]}"},
+		"fenced without data":                       {DataNode{Data: api.DataDirMissing}, empty, "{n2 [n1] []}"},
+		"data that cannot start":                    {failing, empty, "{n1 [] [n1]}"},
+		"another disk unmounted":                    {unmounted, empty, "{n2 [n1] [n1]}"},
+		"a passive node":                            {passive, empty, "{n2 [] []}"},
+		"only a passive node":                       {DataNode{}, passive, "no data node can become the primary"},
+		"this disk unmounted":                       {empty, unmounted, "the data disk of n2 is not mounted"},
+		"usable data":                               {nodeWithWAL(api.DataDirPresent, 6), empty, "the data on n1 has WAL that"},
+		"usable data that is behind":                {empty, behind, "{n1 [] []} must reach 4"},
+		"remaining WAL":                             {broken, emptyNode(1, 7), "{n1 [] []}"},
+		"remaining WAL after a gap":                 {nodeWithWAL(api.DataDirBroken, 8), empty, "{n1 [] [n1]}"},
+		"no remaining WAL":                          {nodeWithWAL(api.DataDirBroken, 0), behind, "{n1 [] [n1]} must reach 4"},
+		"between the archive and the remaining WAL": {broken, nodeWithWAL(api.DataDirPresent, 7), "{n1 [] []} must reach 7"},
+		"beyond the remaining WAL":                  {broken, streamed, "the data on n2 has WAL that"},
+		"a server that never starts":                {stuck, behind, "{n1 [] []} must reach 8"},
+		"WAL that still grows":                      {broken, growing, "the data on n2 may have commits"},
+		"unreadable WAL":                            {broken, nodeWithWAL(api.DataDirPresent, 0), "the data on n2 may have commits"},
+		"a node that is still reading":              {unread, empty, "of n1 could not be checked yet"},
+		"a node that doesn't say":                   {DataNode{InService: true, CannotStart: true}, empty, "the data on n1 may have commits"},
 	} {
 		got, err := DecideRescue(outageOf(tc.n1, tc.n2))
-		if text := fmt.Sprint(got, err); !strings.Contains(text, tc.want) {
+		text := fmt.Sprintf("{%s %v %v} must reach %d; %v", got.Node, got.Absent, got.MayBeNewer, got.MustReach.LSN, err)
+		if !strings.Contains(text, tc.want) {
 			t.Errorf("%s: got %s, want %s", name, text, tc.want)
 		}
 	}
@@ -93,6 +123,50 @@ func TestDescribeRepository(t *testing.T) {
 			if wantLast == 0 && got.State != api.RepositoryEmpty || wantLast != 0 && !reaches {
 				t.Errorf("files of %d bytes, without file %d: %+v", size, missing, got)
 			}
+		}
+	}
+}
+
+func TestRescueChecksItsPremises(t *testing.T) {
+	at := func(lsn uint64) gate.Position { return gate.Position{Timeline: 1, LSN: lsn} }
+	withUsableData := Rescue{MustReach: at(7), Traces: PrimaryTraces{Acked: 3}}
+	for name, tc := range map[string]struct {
+		Rescue
+		reach, acked uint64
+		isRefused    bool
+	}{
+		"unchanged":              {withUsableData, 7, 3, false},
+		"less WAL than reported": {withUsableData, 6, 3, true},
+		"a node has served":      {withUsableData, 7, 4, true},
+		"nothing to lose":        {Rescue{}, 1, 4, false},
+	} {
+		if err := tc.checkPremises(at(tc.reach), PrimaryTraces{Acked: tc.acked}); (err != nil) != tc.isRefused {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestOutageIsReadFromReports(t *testing.T) {
+	running := gate.Position{Timeline: 1, LSN: 9}
+	reports := map[string]api.Report{
+		"n1": {DataDir: api.DataDir{State: api.DataDirBroken}},
+		"n2": {Gate: &api.GateReport{Status: gate.Status{WAL: running, WALGrows: true}}},
+	}
+	if !isStillReading(reports) {
+		t.Error("n1 has not described its repository, and is not awaited")
+	}
+	w := node.World{Members: []cluster.Member{{Name: "n2", Role: cluster.RoleData}}}
+	if d := describeOutage("n1", w, reports).Nodes[0]; d.WAL != running || !d.WALGrows || !d.mayHaveUsableData() {
+		t.Errorf("n2 is described as %+v", d)
+	}
+}
+
+func TestFormerDataWithNewerCommitsNeverExpires(t *testing.T) {
+	for newer, want := range map[string]string{"n1": "", "n2": "data.aside"} {
+		op := operation{Node: "n1", Aside: "data.aside", Rescue: &Rescue{MayBeNewer: []string{newer}}}
+		op.setTarget(target{})
+		if fork, _ := op.forkTo(2); fork.Aside != want {
+			t.Errorf("%s may be newer, and %q expires", newer, fork.Aside)
 		}
 	}
 }

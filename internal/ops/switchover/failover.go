@@ -48,6 +48,9 @@ func (o failoverObservation) candidates(analysis node.LossAnalysis) []api.Candid
 			c.LagBytes = int64(head - m.LSN)
 		}
 		c.Unfit = promotionBlocker(m)
+		if c.Unfit == "" && m.DataDir.IsAbsent() { // its server may still run
+			c.Unfit = "its data directory is " + string(m.DataDir.State)
+		}
 		if c.Unfit == "" && o.systemID != "" && m.SystemID != "" && m.SystemID != o.systemID {
 			// Its timeline may be higher but is not comparable.
 			c.Unfit = fmt.Sprintf("its system identifier (%s) differs from the cluster's (%s); its data may predate a major upgrade", m.SystemID, o.systemID)
@@ -114,6 +117,9 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Failove
 	}
 	c := all[i]
 	plan.Promotes, plan.Alternative = c, analysis.Alternative(c.Name)
+	if c.Loss != "" {
+		plan.NewerCopies = nextstep.DescribeNewerCopies(o.members, c.Name, gate.Position{Timeline: c.Timeline, LSN: c.LSN})
+	}
 	switch {
 	case c.Unfit != "" && req.Target != "":
 		return plan, cluster.Errorf(cluster.CodeConflict, "%s cannot be promoted: %s", c.Name, c.Unfit)
@@ -125,6 +131,9 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Failove
 		return plan, cluster.Errorf(cluster.CodeConflict, "no node can be promoted: %s", strings.Join(reasons, "; "))
 	case c.Loss != "" && !req.AllowDataLoss && plan.Alternative != "":
 		return plan, cluster.Errorf(cluster.CodeConflict, "promoting %s %s; %s", c.Name, c.Loss, plan.Alternative)
+	case c.Loss != "" && !req.AllowDataLoss && plan.NewerCopies != "":
+		return plan, cluster.Errorf(cluster.CodeConflict, "promoting %s %s; %s: see pgha status, or give that up with --allow-data-loss",
+			c.Name, c.Loss, plan.NewerCopies)
 	case c.Loss != "" && !req.AllowDataLoss:
 		source := cmp.Or(o.commits.Last, "the last primary")
 		if source == c.Name {
@@ -199,6 +208,9 @@ func failover(ctx context.Context, n *node.Node, o *ops.Run, req api.FailoverReq
 		return api.HandOverResult{}, err
 	}
 	c := plan.Promotes
+	if plan.NewerCopies != "" { // --yes skips the plan
+		o.Report("warning: %s", plan.NewerCopies)
+	}
 	if err := assignLeaderKey(ctx, n, l, c, req.AllowDataLoss); err != nil {
 		return api.HandOverResult{}, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/gate"
+	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -69,5 +71,40 @@ func TestFailoverRefusesOutdatedDecision(t *testing.T) {
 		if after.View.Leader != tc.leader || (refusal == nil) != (tc.leader == "n2") {
 			t.Errorf("%+v: the leader is %s, %v", tc, after.View.Leader, refusal)
 		}
+	}
+}
+
+func TestFailoverComparesAllCopies(t *testing.T) {
+	archive := api.Repository{State: api.RepositoryRestorable, Timeline: 1, LSN: 200}
+	remains := api.Repository{State: api.RepositoryEmpty, OwnWAL: gate.Position{Timeline: 1, LSN: 200}}
+	type member = *api.MemberStatus
+	for name, c := range map[string]struct {
+		change func(n1, n2 member)
+		want   string
+	}{
+		"nothing was seen":    {func(member, member) {}, ""},
+		"an older repository": {func(n1, _ member) { n1.SeenRepository = api.Repository{Timeline: 1, LSN: 100} }, ""},
+		"seen earlier":        {func(n1, _ member) { n1.SeenRepository = archive }, "was in the backup repository of n1"},
+		"remaining WAL":       {func(n1, _ member) { n1.Reachable, n1.Repository = true, remains }, "is in the data directory of n1"},
+		"its own repository":  {func(_, n2 member) { n2.Repository = archive }, "is in the backup repository of n2"},
+	} {
+		o := failoverObservation{commits: gate.Commits{Last: "n1"}, members: []api.MemberStatus{{Name: "n1", Role: cluster.RoleData},
+			{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, Timeline: 1, LSN: 100}}}
+		c.change(&o.members[0], &o.members[1])
+		plan, err := decideFailover(o, api.FailoverRequest{AllowDataLoss: true})
+		if err != nil || !strings.Contains(plan.NewerCopies, c.want) || c.want == "" && plan.NewerCopies != "" {
+			t.Errorf("%s: the plan names %q: %v", name, plan.NewerCopies, err)
+		}
+		if _, err := decideFailover(o, api.FailoverRequest{}); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: without the flag: %v", name, err)
+		}
+	}
+}
+
+func TestFailoverRefusesBrokenData(t *testing.T) {
+	o := failoverObservation{commits: gate.Commits{Last: "n1", Standbys: []string{"n2"}}, members: []api.MemberStatus{
+		{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, DataDir: api.DataDir{State: api.DataDirBroken}}}}
+	if plan, err := decideFailover(o, api.FailoverRequest{AllowDataLoss: true}); err == nil {
+		t.Errorf("%s is promoted", plan.Promotes)
 	}
 }

@@ -100,6 +100,9 @@ func planPromotion(ctx context.Context, n *node.Node, req api.FailoverRequest) (
 	if f.Promotes.Loss != "" {
 		p.Warning = strings.TrimSpace("Acknowledged commits may be lost for good. " + f.Alternative)
 	}
+	if f.NewerCopies != "" {
+		p.Warning = fmt.Sprintf("%s A newer copy exists: %s.", p.Warning, f.NewerCopies)
+	}
 	if data := n.World().Data[f.Promotes.Name]; data.IsDamaged() {
 		p.Warning = strings.TrimSpace(fmt.Sprintf("%s The data on %s is damaged: %s.", p.Warning, f.Promotes.Name, data.DamageText()))
 	}

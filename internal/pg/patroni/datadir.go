@@ -24,6 +24,8 @@ type DataDirInfo struct {
 	SystemID string // as Patroni writes it; empty unless State is DataDirValid
 	// Unfinished is the operation that fills or deletes the data, or was interrupted. State is then DataDirPartial.
 	Unfinished Operation
+	// Lacks names a part of the database that is lost, such as "base". The data then cannot serve, whatever State is.
+	Lacks string
 	// CleanShutdown: PostgreSQL shut down cleanly and needs no recovery.
 	CleanShutdown bool
 	// Running: the process in postmaster.pid is alive and has this working directory.
@@ -136,6 +138,7 @@ func InspectDataDir(dir string) (DataDirInfo, error) {
 	if info.Unfinished != "" {
 		info.State, info.SystemID = DataDirPartial, ""
 	}
+	info.Lacks = findLackingPart(dir, info)
 	tablespaces, err := os.ReadDir(filepath.Join(dir, "pg_tblspc"))
 	info.HasTablespaces = err == nil && len(tablespaces) > 0
 	info.PID, info.Running = runningPostmaster(dir)

@@ -20,5 +20,12 @@ func CheckStartable(dir string) error {
 			return fmt.Errorf("a tablespace is missing: %w", err)
 		}
 	}
-	return pgdata.CheckRecoverable(dir)
+	if err := pgdata.CheckRecoverable(dir); err != nil {
+		return err
+	}
+	info, err := InspectDataDir(dir)
+	if info.Lacks != "" {
+		return fmt.Errorf("its data directory has lost %s", info.Lacks)
+	}
+	return err
 }

@@ -34,4 +34,8 @@ func checkStartable(t *testing.T, dir string) {
 	must.Succeed(t, os.Rename(dir+"/pg_wal", dir+"/moved"))
 	refused("lacks the last checkpoint")
 	must.Succeed(t, os.Rename(dir+"/moved", dir+"/pg_wal"))
+
+	must.Succeed(t, os.Rename(dir+"/base", dir+"/moved"))
+	refused("has lost base")
+	must.Succeed(t, os.Rename(dir+"/moved", dir+"/base"))
 }

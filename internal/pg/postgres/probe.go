@@ -76,6 +76,8 @@ type Probe struct {
 	DiskFree, DiskTotal uint64
 	// Err explains why Kind is uncertain, or which query failed. It may be set even if Kind is known.
 	Err string
+	// LostFiles is the error of a server that runs, but has lost files without which it admits no session of pgha.
+	LostFiles string
 }
 
 // Replica is one replication connection of the primary.

@@ -7,7 +7,9 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -261,6 +263,17 @@ func isServerError(err error) bool {
 func isCannotConnectNow(err error) bool {
 	var pgErr *pgconn.PgError
 	return errors.As(err, &pgErr) && pgErr.Code == sqlCannotConnectNow
+}
+
+// describeLostFiles returns the server's message if it has ended a login because the database's files are missing or damaged.
+func describeLostFiles(err error) string {
+	// The directory is missing; it has no valid PG_VERSION; a file is missing; a catalog is damaged.
+	codes := []string{"3D000", "22023", "58P01", "XX001", "XX002"}
+	var pgErr *pgconn.PgError
+	if !errors.As(err, new(*pgconn.ConnectError)) || !errors.As(err, &pgErr) || !slices.Contains(codes, pgErr.Code) {
+		return ""
+	}
+	return strings.TrimSuffix(pgErr.Message+": "+strings.TrimSuffix(pgErr.Detail, "."), ": ")
 }
 
 // diskSpace returns the free and total bytes of the WAL's file system, or zeros on error.

@@ -308,7 +308,7 @@ func (w *Watcher) queryServer(ctx context.Context, pm *postmaster, p Probe) Prob
 		return err
 	})
 	if err != nil {
-		p.Err = err.Error()
+		p.Err, p.LostFiles = err.Error(), describeLostFiles(err)
 	}
 	if ctx.Err() != nil {
 		return p // cancelled by the caller: not a stall

@@ -1,0 +1,154 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"pgha/api"
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/pgdata"
+	"pgha/internal/gate"
+	"pgha/internal/model/cluster"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// The newest commits are only in pg_wal, which often outlasts the rest of a data directory. A rescue to the latest state replays them
+// after the archive. It does not archive the unfinished last file while it can still be cancelled: a node that is then repaired would
+// continue that file, and could never archive it.
+
+// ownWAL reads the WAL in this node's data directory for the report.
+type ownWAL struct {
+	// continued was read when the WAL ended at end and the repository at archived.
+	end, archived, continued gate.Position
+}
+
+// addTo completes r. WAL that cannot be read stays unknown, so no rescue counts on it or gives it up unasked.
+func (o *ownWAL) addTo(ctx context.Context, r *api.Repository, dataDir string) {
+	if info, err := patroni.InspectDataDir(dataDir); err != nil || info.Unfinished != "" {
+		return
+	}
+	last, err := pgdata.LastWAL(ctx, dataDir)
+	if err != nil {
+		return
+	}
+	r.OwnWAL = endOf(last)
+	if r.State != api.RepositoryRestorable {
+		return
+	}
+	if o.end != r.OwnWAL || o.archived != r.End() { // a backlog may have gigabytes
+		run, err := pgdata.WALAfter(ctx, dataDir, r.Timeline, r.LSN, last.Timeline)
+		*o = ownWAL{continued: endOf(run)}
+		if err == nil {
+			o.end, o.archived = r.OwnWAL, r.End()
+		}
+	}
+	r.Continued = o.continued
+}
+
+func endOf(run pgdata.WALRemains) gate.Position {
+	return gate.Position{Timeline: run.Timeline, LSN: run.LSN}
+}
+
+func (op operation) replaysRemainingWAL() bool { return op.Rescue != nil && op.Target.ArchiveEnd }
+
+// findRemainingWAL returns the WAL in a data directory that continues a plan, and how far both get.
+func findRemainingWAL(ctx context.Context, plan recoveryPlan, dataDir string) (run pgdata.WALRemains, reach gate.Position, err error) {
+	archived := describeRepository(plan, nil).End()
+	info, err := patroni.InspectDataDir(dataDir)
+	if err != nil || info.Unfinished != "" { // the WAL is that of a copy or of an earlier attempt
+		return run, archived, err
+	}
+	run, err = pgdata.WALAfter(ctx, dataDir, archived.Timeline, archived.LSN, int(plan.first().timeline))
+	return run, api.NewestPosition(archived, endOf(run)), err
+}
+
+// checkPremises refuses a rescue that would no longer get as far as the usable data that it replaces. All servers have stopped.
+func (r Rescue) checkPremises(reach gate.Position, traces PrimaryTraces) error {
+	switch {
+	case r.MustReach.LSN == 0:
+		return nil
+	case traces != r.Traces:
+		return cluster.Errorf(cluster.CodeConflict, "a node may have accepted commits since the restore began: see pgha status")
+	case !reach.Reaches(r.MustReach):
+		return cluster.Errorf(cluster.CodeConflict, "the restore would end at %s, but a node has data until %s: see pgha status",
+			reach, r.MustReach)
+	}
+	return nil
+}
+
+// withRemainingWAL returns the plan of an operation, extended by the WAL that only this node's data directory has.
+func (m *Manager) withRemainingWAL(ctx context.Context, op operation, plan recoveryPlan) (recoveryPlan, error) {
+	if !op.replaysRemainingWAL() {
+		return plan, nil
+	}
+	l, err := m.n.Leadership(ctx)
+	if err != nil {
+		return plan, err
+	}
+	return op.extendPlan(ctx, plan, m.rebuildWorkspace(), m.n.Config.Postgres.DataDir, tracesOf(l))
+}
+
+func (op operation) extendPlan(ctx context.Context, plan recoveryPlan, w Workspace, dir string, now PrimaryTraces) (recoveryPlan, error) {
+	run, reach, err := findRemainingWAL(ctx, plan, dir)
+	if err != nil && (op.Discard || !reach.Reaches(op.Rescue.Reach) || ctx.Err() != nil) {
+		return plan, fmt.Errorf("the remaining WAL in %s could not be read: repeat the command, or give --to a time: %w", dir, err)
+	}
+	if err := op.Rescue.checkPremises(reach, now); err != nil {
+		return plan, err
+	}
+	for i, c := range plan.candidates {
+		plan.candidates[i].walEnd = max(c.walEnd, run.LSN)
+	}
+	plan.engine = walSupplier{plan.engine, run.Files, w}
+	return plan, nil
+}
+
+// walSupplier puts WAL files into each restored backup. PostgreSQL reads them where the archive ends.
+type walSupplier struct {
+	Engine
+	files []string
+	owner Workspace
+}
+
+// Restore implements [Engine].
+func (s walSupplier) Restore(ctx context.Context, o pgbackrest.RestoreOptions, progress pgbackrest.Progress) error {
+	if err := s.Engine.Restore(ctx, o, progress); err != nil {
+		return err
+	}
+	target := cmp.Or(o.WALDir, filepath.Join(o.Dir, walDir))
+	for _, path := range s.files {
+		file, err := fsx.Open(path)
+		if err == nil {
+			err = fsx.WriteFrom(filepath.Join(target, filepath.Base(path)), file, 0o600, s.owner.UID, s.owner.GID)
+			err = errors.Join(err, file.Close())
+		}
+		if err != nil {
+			return fmt.Errorf("copy the remaining WAL: %w", err)
+		}
+	}
+	return nil
+}
+
+// archiveBeforeOverwrite archives all remaining WAL of a rescue that can no longer be cancelled, and is about to overwrite it.
+func (m *Manager) archiveBeforeOverwrite(ctx context.Context, op operation) error {
+	dataDir := m.n.Config.Postgres.DataDir
+	if _, isDone, err := readMarker(dataDir, op.ID); err != nil || isDone || !op.replaysRemainingWAL() {
+		return err
+	}
+	plan, err := m.planOverwrite(ctx, op.Target.target())
+	if err != nil {
+		return asRefusal(err)
+	}
+	run, _, err := findRemainingWAL(ctx, plan, dataDir)
+	for i := 0; err == nil && i < len(run.Files); i++ {
+		err = plan.engine.Push(ctx, run.Files[i])
+	}
+	if err != nil {
+		return fmt.Errorf("the remaining WAL could not be archived, so nothing was overwritten: %w", asRefusal(err))
+	}
+	return nil
+}
