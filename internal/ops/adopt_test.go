@@ -20,6 +20,7 @@ import (
 	"pgha/internal/node"
 	"pgha/tests/must"
 	"pgha/tests/testetcd"
+	"pgha/tests/wait"
 )
 
 const testKind = "reinit"
@@ -283,6 +284,7 @@ func TestAdopterResumes(t *testing.T) {
 		if rec := r.stored("a"); rec.Attempt != 1 || rec.Node != "n1" || r.point != "7" || len(r.unlockedSince) > 0 {
 			t.Errorf("got %+v from the point %q", rec, r.point)
 		}
+		wait.Until(t, "the first step", func() bool { return r.Running()[0].Step != "" })
 	})
 	t.Run("with the delay of the present work", func(t *testing.T) {
 		r := newRig(t)

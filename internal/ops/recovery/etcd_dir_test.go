@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 	"testing/fstest"
+
+	"pgha/embedded"
 )
 
 func TestExchangeEtcdDirStaysOnLinkedDisk(t *testing.T) {
@@ -21,5 +23,21 @@ func TestExchangeEtcdDirStaysOnLinkedDisk(t *testing.T) {
 		if got, err := os.ReadFile(filepath.Join(disk, path)); string(got) != want {
 			t.Errorf("%s has %q (%v), want %q", path, got, err, want)
 		}
+	}
+}
+
+func TestUnreadableEtcdDirIsNotEmpty(t *testing.T) {
+	r := newRepositoryRig(t)
+	earlier := filepath.Join(r.replacedEtcdDir(), "member")
+	r.write(earlier, "")
+	r.write(r.Paths.Etcd(), "") // nothing below a file can be read, not even by root
+	if err := r.setEtcdAside(); err == nil {
+		t.Error("the data was moved")
+	}
+	if _, err := os.Stat(earlier); err != nil {
+		t.Errorf("the earlier copy was not kept: %v", err)
+	}
+	if !embedded.MayHoldMember(embedded.Config{DataDir: r.Paths.Etcd()}) || embedded.MayHoldMember(embedded.Config{DataDir: t.TempDir()}) {
+		t.Error("an unreadable directory is not told from an empty one")
 	}
 }
