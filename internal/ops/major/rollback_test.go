@@ -52,25 +52,39 @@ func TestFinishNeedsIntactPrimary(t *testing.T) {
 	assertRefusal(t, finish(newUpgradedCluster(t, "n2", gate.Promoting)), "cannot be checked")
 	u := newUpgradedCluster(t, "n2", gate.Open)
 	assertRefusal(t, finish(u), "")
-	u.n.SetWorld(node.World{Data: map[string]api.DataState{"n2": {Reported: "invalid page"}}})
+	u.n.SetWorld(node.World{Members: u.n.World().Members, Data: map[string]api.DataState{"n2": {Reported: "invalid page"}}})
 	assertRefusal(t, finish(u), "only intact copy")
+	etcd, err := u.n.Etcd()
+	must.Succeed(t, err)
+	testetcd.Put(t, etcd, u.n.GateKey(), "damaged")
+	for _, req := range []api.MajorRequest{{Finish: true}, {Back: true}} {
+		if _, err := u.runPreflight(t.Context(), req); err == nil || errors.Is(err, cluster.ErrConflict) {
+			t.Errorf("%+v with an unknown primary: %v", req, err)
+		}
+	}
 }
 
 func TestRollbackKeepsAllCopiesWithoutPrimary(t *testing.T) {
 	for name, c := range map[string]struct {
-		owner   string
-		state   gate.State
-		keepAll bool
+		owner               string
+		state               gate.State
+		failsLater, keepAll bool
 	}{
-		"the primary serves":         {"n2", gate.Open, false},
-		"the primary is silent":      {"n1", gate.Open, true},
-		"the primary does not serve": {"n2", gate.Promoting, true},
+		"the primary serves":         {"n2", gate.Open, false, false},
+		"the primary is silent":      {"n1", gate.Open, false, true},
+		"the primary does not serve": {"n2", gate.Promoting, false, true},
+		"it fails after the check":   {"n2", gate.Open, true, true},
 	} {
 		u, req := newUpgradedCluster(t, c.owner, c.state), api.MajorRequest{Back: true}
 		o, err := u.runPreflight(t.Context(), req)
 		must.Succeed(t, err)
-		if warning := o.describe(req).Warning; strings.Contains(warning, "each node") != c.keepAll {
+		if warning := o.describe(req).Warning; strings.Contains(warning, "each node") != (c.keepAll && !c.failsLater) {
 			t.Errorf("%s: the plan says %q", name, warning)
+		}
+		if c.failsLater {
+			etcd, err := u.n.Etcd()
+			must.Succeed(t, err)
+			testetcd.Put(t, etcd, u.n.GateKey(), gate.Record{Owner: "n1", PromiseMS: 1, State: gate.Promoting}.Encode())
 		}
 		errStop := errors.New("the test ends here")
 		HaltTask.Register(u.n, func(context.Context, node.None) (HaltResult, error) { return HaltResult{}, errStop })
@@ -78,18 +92,23 @@ func TestRollbackKeepsAllCopiesWithoutPrimary(t *testing.T) {
 		if err := u.rollBack(t.Context(), run, o, false, &api.MajorResult{}); !errors.Is(err, errStop) {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if stored, _, err := u.state.Fetch(t.Context()); err != nil || stored.KeepAll != c.keepAll {
-			t.Errorf("%s: the state is %+v (%v)", name, stored, err)
+		o, err = u.runPreflight(t.Context(), req)
+		if err != nil || o.state.KeepAll != c.keepAll || strings.Contains(o.describe(req).Warning, "each node") != c.keepAll {
+			t.Errorf("%s: a repeated command finds %+v (%v)", name, o, err)
 		}
 	}
 }
 
 func TestRollbackKeepsAllCopiesIfPrimaryFailsToStop(t *testing.T) {
-	for lastPrimary, want := range map[string]bool{"n2": true, "n3": false} {
-		u := newUpgradedCluster(t, lastPrimary, gate.Open)
+	for _, c := range []struct {
+		lastPrimary  string
+		before, want bool
+	}{{"n2", false, true}, {"n3", false, false}, {"n3", true, true}} {
+		u := newUpgradedCluster(t, c.lastPrimary, gate.Open)
 		state, rev, err := u.state.Fetch(t.Context())
 		must.Succeed(t, err)
-		state.Phase, state.LastPrimary, state.RollbackNode = phaseRollbackHalt, lastPrimary, "n1"
+		state.Phase, state.LastPrimary, state.RollbackNode = phaseRollbackHalt, c.lastPrimary, "n1"
+		state.KeepAll = c.before
 		must.Succeed(t, u.saveState(t.Context(), state, rev, nil))
 		HaltTask.Register(u.n, func(context.Context, node.None) (HaltResult, error) { return HaltResult{}, errors.New("no answer") })
 		ctx, cancel := context.WithCancel(t.Context())
@@ -100,8 +119,8 @@ func TestRollbackKeepsAllCopiesIfPrimaryFailsToStop(t *testing.T) {
 		})
 		ended := u.switchToOldVersion(ctx, run, state, &api.MajorResult{})
 		cancel()
-		if state.Phase != phaseRollbackStart || state.KeepAll != want {
-			t.Errorf("n2 fails to stop, and %s was the primary: %+v (%v, %v)", lastPrimary, state, err, ended)
+		if state.Phase != phaseRollbackStart || state.KeepAll != c.want {
+			t.Errorf("n2 fails to stop, with %+v: %+v (%v, %v)", c, state, err, ended)
 		}
 	}
 }
@@ -125,5 +144,18 @@ func TestReplicaRetiresNewData(t *testing.T) {
 		if aside, err := filepath.Glob(data + ".aside-*"); err != nil || (len(aside) > 0) != c.kept {
 			t.Errorf("%s: kept %v (%v)", name, aside, err)
 		}
+	}
+}
+
+func TestMayHaveRows(t *testing.T) {
+	data := filepath.Join(t.TempDir(), "data")
+	must.Succeed(t, os.Symlink(data, data))
+	if !mayHaveRows(data) {
+		t.Error("an unreadable directory has none")
+	}
+	data = t.TempDir()
+	must.Succeed(t, os.WriteFile(filepath.Join(data, "PG_VERSION"), []byte("17\n"), 0o600))
+	if patroni.DeleteData(data, func() error { return os.ErrClosed }) == nil || mayHaveRows(data) {
+		t.Error("partly deleted data has some")
 	}
 }

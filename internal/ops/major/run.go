@@ -48,6 +48,9 @@ func (u *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o pr
 	if err == nil && o.step == stepRollback {
 		o.holder, err = u.checkRollback(ctx, o.state, req.Discard)
 	}
+	if o.step == stepResumeRollback && !o.state.KeepAll {
+		o.holder = o.state.LastPrimary
+	}
 	if err == nil && o.step == stepFinish {
 		err = u.checkFinish(ctx, o.state)
 	}
@@ -150,7 +153,7 @@ func (p preflight) describe(req api.MajorRequest) api.Plan {
 		}
 	case stepRollback, stepResumeRollback:
 		where := "the current primary"
-		if p.step == stepRollback && p.holder == "" || p.step == stepResumeRollback && state.KeepAll {
+		if p.holder == "" {
 			where = "each node that has them, because the primary's copy could not be checked"
 		}
 		warning := fmt.Sprintf("the cluster loses all writes made to PostgreSQL %d; "+

@@ -8,6 +8,7 @@ import (
 	"testing/fstest"
 
 	"pgha/embedded"
+	"pgha/tests/must"
 )
 
 func TestExchangeEtcdDirStaysOnLinkedDisk(t *testing.T) {
@@ -26,11 +27,21 @@ func TestExchangeEtcdDirStaysOnLinkedDisk(t *testing.T) {
 	}
 }
 
+func TestSetEtcdAside(t *testing.T) {
+	r := newRepositoryRig(t)
+	r.write(filepath.Join(r.Paths.Etcd(), "member", "db"), "")
+	must.Succeed(t, r.setEtcdAside())
+	if _, err := os.Stat(filepath.Join(r.replacedEtcdDir(), "member", "db")); err != nil {
+		t.Errorf("the data was not moved: %v", err)
+	}
+}
+
 func TestUnreadableEtcdDirIsNotEmpty(t *testing.T) {
 	r := newRepositoryRig(t)
 	earlier := filepath.Join(r.replacedEtcdDir(), "member")
 	r.write(earlier, "")
-	r.write(r.Paths.Etcd(), "") // nothing below a file can be read, not even by root
+	must.Succeed(t, r.setEtcdAside()) // a repetition finds no data
+	r.write(r.Paths.Etcd(), "")       // nothing below a file can be read, not even by root
 	if err := r.setEtcdAside(); err == nil {
 		t.Error("the data was moved")
 	}

@@ -33,6 +33,8 @@ func TestRepositoryDecisions(t *testing.T) {
 		"a file is not read, and its commits are declined": {view: repositoryView{comparison: unfetched},
 			choice: api.RepositoryChoice{NoReplay: true}, needsFlag: true, plan: "could not be checked (no answer)", step: leaves},
 		"not compared": {view: repositoryView{comparison: comparison{skipped: "of a fault"}}, needsFlag: true, plan: "because of a fault"},
+		"not compared, and watched": {view: repositoryView{comparison: comparison{skipped: "of a fault"},
+			listed: pgbackrest.Archive{Alive: time.Unix(1000, 0)}}, needsFlag: true, plan: "watches it"},
 		"a later generation": {view: repositoryView{later: later}, choice: api.RepositoryChoice{TakeOver: true},
 			refusal: "--overrule"},
 		"it is overruled": {view: repositoryView{later: later}, choice: api.RepositoryChoice{Overrule: true},

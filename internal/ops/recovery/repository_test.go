@@ -100,6 +100,20 @@ func TestUnreadableRepositoryForksStoppedNode(t *testing.T) {
 	}
 }
 
+// Neither a detached copy nor a node without data replays the archive, so a file that cannot be fetched refuses neither.
+func TestPlanDataWithoutReplay(t *testing.T) {
+	r := newRepositoryRig(t)
+	r.archiveNewerCommits()
+	r.breakAnswer(segmentName(1))
+	for _, o := range []recoverObservation{{req: api.RecoverRequest{Detach: true}}, {databaseProblem: "no database"}} {
+		var b sourceState
+		r.planData(t.Context(), &o, &b)
+		if o.repository.comparison != (comparison{}) || b.data != (dataStep{fork: o.req.Detach}) || o.repository.end.Timeline != 1 {
+			t.Errorf("got %+v and %+v", o, b.data)
+		}
+	}
+}
+
 func TestReadRepositoryFindsLaterGeneration(t *testing.T) {
 	const second = `"own": {"number": 2}`
 	for name, c := range map[string]struct {

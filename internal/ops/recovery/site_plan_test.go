@@ -43,7 +43,7 @@ func TestDecideMove(t *testing.T) {
 		{"restore", false, func(o *o) { o.world.Restoring = &api.Restoring{Serves: true} }, "has not finished"},
 		{"major upgrade", false, func(o *o) { o.world.Major = &api.MajorUpgrade{Serves: true} }, "major upgrade"},
 		{"forced", true, func(*o) {}, ""},
-		{"forced without consent", true, func(o *o) { o.allowLoss = false }, "commits of any age"},
+		{"forced without consent", true, func(o *o) { o.allowLoss, o.coverage.Complete = false, false }, "commits of any age"},
 		{"loss as a time", true, func(o *o) {
 			o.allowLoss = false
 			report(o, "r1", func(r *api.Report) { r.RecoveryPoint = time.Date(2027, 3, 4, 14, 2, 11, 9e8, time.Local) })

@@ -44,3 +44,16 @@ func TestUnreadableDirectoryIsNotEmpty(t *testing.T) {
 		t.Error("former data with an unreadable tablespace counts as lost")
 	}
 }
+
+func TestFormerDataNeedsItsTablespaces(t *testing.T) {
+	former, location := t.TempDir(), t.TempDir()
+	writeMinimalData(t, former)
+	must.Succeed(t, os.MkdirAll(filepath.Join(former, tablespaceLinkDir), 0o700))
+	must.Succeed(t, os.Symlink(location, filepath.Join(former, tablespaceLinkDir, "1")))
+	for i, name := range []string{"notes", "PG_15_202209061"} {
+		must.Succeed(t, os.Mkdir(filepath.Join(location, name), 0o700))
+		if intact, err := isIntact(former); err != nil || intact != (i == 1) {
+			t.Errorf("with %s: intact is %t (%v)", name, intact, err)
+		}
+	}
+}

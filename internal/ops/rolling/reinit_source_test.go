@@ -24,5 +24,7 @@ func TestDiscardNeedsVerifiablePrimary(t *testing.T) {
 		o := switchover.Observation{Leader: "n1", Members: healthyMembers()}
 		o.Members[0].Version = c.version
 		checkRefusal(t, decideVerifiable(o, api.ReinitRequest{Node: "n2", Discard: c.discard}), c.refusal)
+		o.Members[0].Reachable = false
+		checkRefusal(t, decideVerifiable(o, api.ReinitRequest{Node: "n2", Discard: c.discard}), "")
 	}
 }
