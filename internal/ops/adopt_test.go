@@ -76,10 +76,11 @@ func adoptionRigs(t *testing.T) func(*testing.T) *adoptionRig {
 		n.EncryptionKey, n.Peers.Client = new(cluster.SealingKey), &http.Client{Transport: silentPeers{}}
 		kv.fails = nil
 		r := &adoptionRig{t: t, etcd: c, kv: kv}
-		r.adopter = newAdopter(NewRunner(n, nil, Spec{Name: "backup"}, Spec{Name: testKind, Unfinished: func(point json.RawMessage) *Unfinished {
+		unfinished := func(point json.RawMessage) *Unfinished {
 			r.point = string(point)
 			return r.work
-		}}))
+		}
+		r.adopter = newAdopter(NewRunner(n, nil, Spec{Name: "backup"}, Spec{Name: testKind, Unfinished: unfinished}))
 		r.setRevision(1 << 40)
 		r.background(func(ctx context.Context) { _ = r.keepRecords(ctx) })
 		return r
@@ -244,7 +245,8 @@ func TestAdopterCorrectsRecords(t *testing.T) {
 			r.elapse(lostTimeout)
 			r.pass()
 			rec := r.stored("a")
-			if rec.State != c.state || rec.Resumes != c.resumes || rec.Unseen != c.unseen || (rec.Left != "") != (c.state == api.OperationInterrupted) {
+			if rec.State != c.state || rec.Resumes != c.resumes || rec.Unseen != c.unseen ||
+				(rec.Left != "") != (c.state == api.OperationInterrupted) {
 				t.Errorf("got %+v", rec)
 			}
 			r.pass()
@@ -481,7 +483,8 @@ func TestAdopterJob(t *testing.T) {
 			r.store(fmt.Sprint(i), api.OperationDone)
 		}
 		r.pass()
-		if list := r.List(t.Context()); len(list) != maxResults || slices.ContainsFunc(list, func(o api.Operation) bool { return o.ID == "0" }) {
+		list := r.List(t.Context())
+		if len(list) != maxResults || slices.ContainsFunc(list, func(o api.Operation) bool { return o.ID == "0" }) {
 			t.Errorf("%d results are left", len(list))
 		}
 	})

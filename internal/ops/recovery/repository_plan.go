@@ -43,7 +43,7 @@ type comparison struct {
 func (v repositoryView) isRestorable() bool { return v.problem == "" && v.archive != "" }
 func (v repositoryView) isAhead() bool      { return v.newer.Timeline != 0 }
 
-// uncheckedReason says why the repository may have newer commits that nobody has seen, or returns "".
+// uncheckedReason says why the repository may have newer commits that this node has not seen, or returns "".
 func (v repositoryView) uncheckedReason() string {
 	if v.external && v.archive == "" {
 		return cmp.Or(v.problem, "it shows no backup")

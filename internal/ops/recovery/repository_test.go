@@ -57,13 +57,15 @@ func TestReadRepository(t *testing.T) {
 		"another version":               {func(r rig) { r.setBackup("18-2", 0) }, unchecked},
 		"unreadable own WAL":            {func(r rig) { r.writeData("pg_wal/"+segmentName(1), "") }, unchecked},
 		"other WAL under the same name": {func(r rig) { r.archive(1, walFile(2, true), time.Unix(1000, 0)) }, diverged},
-		"a gap":                         {func(r rig) { r.archive(4, "", time.Unix(3000, 0)) }, repositoryFindings{ahead: true, broken: true, files: 2}},
+		"a gap": {func(r rig) { r.archive(4, "", time.Unix(3000, 0)) },
+			repositoryFindings{ahead: true, broken: true, files: 2}},
 		"the last own file is not archived": {func(r rig) {
 			r.writeData("pg_wal/"+segmentName(1), walFile(1, true))
 			clear(r.archived)
 			r.archive(2, "", time.Unix(2000, 0))
 		}, diverged},
-		"the fetch fails":         {func(r rig) { r.breakAnswer(segmentName(1)) }, repositoryFindings{ahead: true, broken: true, unfetched: true}},
+		"the fetch fails": {func(r rig) { r.breakAnswer(segmentName(1)) },
+			repositoryFindings{ahead: true, broken: true, unfetched: true}},
 		"the primary":             {rig.becomePrimary, repositoryFindings{}},
 		"a replica with a quorum": {func(r rig) { r.SetWorld(node.World{ViewFresh: true}) }, ahead},
 		"a primary without a quorum": {func(r rig) {
@@ -151,6 +153,15 @@ func (r *repositoryRig) claim(ctx context.Context, v repositoryView, choice api.
 	return r.claimRepository(ctx, ops.NewRun("recover-quorum", "root@n1", r.Log, func(api.OperationLine) {}), v, choice, "add --detach")
 }
 
+func (r *repositoryRig) mustRead() repositoryView {
+	r.t.Helper()
+	v := r.readRepository(r.t.Context())
+	if reason := v.uncheckedReason(); reason != "" {
+		r.t.Fatal(reason)
+	}
+	return v
+}
+
 func TestClaimRepository(t *testing.T) {
 	type rig = *repositoryRig
 	idleSince, nothing := time.Now().Add(-3*time.Minute), func(rig) {}
@@ -195,7 +206,7 @@ func TestClaimRepository(t *testing.T) {
 func TestClaimWaitsAfterRecentWrite(t *testing.T) {
 	r := newRepositoryRig(t)
 	r.archive(1, walFile(1, true), time.Now())
-	v := r.readRepository(t.Context())
+	v := r.mustRead()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	run := ops.NewRun("recover-quorum", "root@n1", r.Log, func(api.OperationLine) { cancel() }) // the wait is the only step
@@ -206,7 +217,7 @@ func TestClaimWaitsAfterRecentWrite(t *testing.T) {
 
 func TestHungRepositoryIsNotChecked(t *testing.T) {
 	r := newRepositoryRig(t)
-	listed := r.readRepository(t.Context())
+	listed := r.mustRead()
 	listed.store.Command = func(ctx context.Context, path string, _ ...string) *exec.Cmd {
 		<-ctx.Done()
 		return exec.CommandContext(ctx, path)
