@@ -32,10 +32,11 @@ const (
 // fakePgBackRest answers each command with a file beside it, and fails if that is missing.
 const fakePgBackRest = `#!/bin/sh
 cd "${0%/*}"
-case $3 in
-archive-get) test "$4" = --repo=2 && exec cp "$5" "$6" ;;
-repo-ls) test "$4 $7" = "--repo=2 archive/main/$(cat archive)" && exec cat repo-ls ;;
-*) exec cat "$3" ;;
+case $* in
+*archive-get*--repo=2*) exec cp "$5" "$6" ;;
+*repo-ls*--repo=2*"archive/main/$(cat archive)"*) exec cat repo-ls ;;
+*" info "*) exec cat info ;;
+*) exit 1 ;;
 esac
 `
 
