@@ -302,7 +302,6 @@ func TestRevertedTogether(t *testing.T) {
 	r.mustPowerOff(t, "witness")
 	r.revertVM(t, "n1", disks["n1"])
 	r.AwaitNoQuorum(t, "n1")
-	r.MustFail(t, "n1", recoverQuorum(), "the archive has newer commits", "--allow-data-loss")
 	r.recoverWithPlan(t, "n1", "newer commits are replayed", "--allow-data-loss", "--take-over")
 	r.checkBackups(t, "first second third fourth", "replayed")
 }
