@@ -47,7 +47,7 @@ func (m *Manager) findLineage(
 		return l
 	}
 	other, err := readOutline(ctx, reader, otherRepo, l.archive)
-	if err != nil && l.timeline == 0 {
+	if err != nil {
 		l.timeline = unknownTimeline
 	}
 	l.history = l.history.Union(other)

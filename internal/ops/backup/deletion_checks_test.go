@@ -43,7 +43,8 @@ func failToRead(context.Context) (pgbackrest.Archive, error) {
 	return pgbackrest.Archive{}, errNoAnswer
 }
 
-// outlineEngine has the backups of repository 1, and reads the archives of repositories 1 and 2.
+// outlineEngine has the backups of repository 1, and reads the archives of repositories 1 and 2. Its archives of other major versions
+// have evidence against F3.
 type outlineEngine struct {
 	Engine
 	own, other archiveRead
@@ -53,13 +54,13 @@ type outlineEngine struct {
 
 func (e *outlineEngine) ArchiveOutline(ctx context.Context, repo int, archive string) (pgbackrest.Archive, error) {
 	switch {
+	case repo != 1:
+		return e.other(ctx)
 	case archive != testArchive:
 		return pgbackrest.Archive{Evidence: pgbackrest.Evidence{{Cause: pgbackrest.DamagedBackup, Label: "F3", StopLSN: 30}}}, nil
-	case repo == 1:
-		e.ownReads++
-		return e.own(ctx)
 	}
-	return e.other(ctx)
+	e.ownReads++
+	return e.own(ctx)
 }
 
 func (e *outlineEngine) Remove(_ context.Context, _ int, label string) error {
@@ -136,12 +137,29 @@ func TestUnreadStateKeepsBackups(t *testing.T) {
 }
 
 func TestDeletionReadsEveryArchive(t *testing.T) {
-	_, m := newNode(t, cluster.RoleData, nil, -1)
-	backups := onFirstTimeline("F1 F2 F3")
-	backups[0].Archive = "14-1" // has the evidence against F3
-	deleted, err := deleteForSpace(t.Context(), m, &outlineEngine{own: readAtOnce(pgbackrest.Archive{})}, backups)
-	if err != nil || deleted != "F1" {
-		t.Errorf("deleted %q: %v", deleted, err)
+	for _, tc := range []struct {
+		name     string
+		archives [3]string
+		timeline int
+		deleted  string
+	}{
+		{"an earlier archive has evidence", [3]string{"14-1", testArchive, testArchive}, 1, "F1"},
+		{"a later one has", [3]string{testArchive, "17-2", testArchive}, 1, ""},
+		{"a backup has no archive", [3]string{"", testArchive, testArchive}, 1, "F1 F2"},
+		{"an upgrade was rolled back", [3]string{testArchive, "17-2", "17-2"}, 1, ""},
+		{"an upgrade has no backup yet", [3]string{"14-1", "14-1", "14-1"}, 2, "F1"},
+	} {
+		n, m := newNode(t, cluster.RoleData, nil, -1)
+		n.SetWorld(worldOnTimeline(tc.timeline))
+		m.settings.value.Disks = [localRepoCount]string{"n1", "n2"}
+		backups := onFirstTimeline("F1 F2 F3")
+		for i, archive := range tc.archives {
+			backups[i].Archive = archive
+		}
+		deleted, err := deleteForSpace(t.Context(), m, &outlineEngine{own: readAtOnce(pgbackrest.Archive{})}, backups)
+		if err != nil || deleted != tc.deleted {
+			t.Errorf("%s: deleted %q, want %q: %v", tc.name, deleted, tc.deleted, err)
+		}
 	}
 }
 
@@ -176,6 +194,9 @@ func TestDeletionKeepsCurrentTimeline(t *testing.T) {
 			n, m := newNode(t, cluster.RoleData, nil, -1)
 			n.SetWorld(tc.world)
 			copy(m.settings.value.Disks[:], tc.disks)
+			if tc.disks == nil { // the disks stay in the settings after a move off-site
+				m.settings.value = storedSettings{Settings: Settings{Store: "file:///mnt/store"}, Disks: [localRepoCount]string{"n1", "n2"}}
+			}
 			backups := onFirstTimeline("F1 F2 F3 F4 F5")
 			backups[3].To.Timeline, backups[4].To.Timeline = 2, 2
 			deleted, err := deleteForSpace(t.Context(), m, &outlineEngine{own: tc.own, other: tc.other}, backups)

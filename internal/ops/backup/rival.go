@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -143,13 +144,13 @@ type conflictFinder interface {
 
 // hasConflictingWAL checks the oldest waiting file.
 func (m *Manager) hasConflictingWAL(ctx context.Context) (bool, error) {
-	backlog, err := ArchiveBacklog(m.n.Config.Postgres.DataDir)
-	if err != nil || backlog.Waiting == 0 || time.Since(backlog.Since) < conflictDelay {
-		return false, err
-	}
 	wal := filepath.Join(m.n.Config.Postgres.DataDir, "pg_wal")
 	ready, err := listTrimSuffix(filepath.Join(wal, "archive_status"), ".ready")
 	if err != nil || len(ready) == 0 {
+		return false, err
+	}
+	marker, err := os.Stat(filepath.Join(wal, "archive_status", ready[0]+".ready"))
+	if err != nil || time.Since(marker.ModTime()) < conflictDelay {
 		return false, err
 	}
 	engine, _ := m.host.Engine()

@@ -225,6 +225,9 @@ func TestConflictJob(t *testing.T) {
 			removeWAL(c, "archive_status/"+secondWAL+".ready")
 		}, clears},
 		{"the backlog is unreadable", func(c *rivalCase) { removeWAL(c, "archive_status") }, keeps},
+		{"the file has just been archived", func(c *rivalCase) {
+			must.Succeed(t, os.Symlink("gone", c.walPath("archive_status/000000020000000000000000.ready")))
+		}, keeps},
 		{"the repository is not configured", func(c *rivalCase) { c.host.Engine = func() (Engine, int) { return nil, 0 } }, keeps},
 		{"it is unreadable", func(c *rivalCase) { c.repo.backups.repoErr = errNoAnswer }, keeps},
 		{"the comparison fails", func(c *rivalCase) { c.repo.compareErr = errNoAnswer }, keeps},
