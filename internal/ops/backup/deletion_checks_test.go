@@ -82,7 +82,8 @@ func deleteForSpace(ctx context.Context, m *Manager, engine *outlineEngine, back
 }
 
 func worldOnTimeline(timeline int) node.World {
-	return node.World{ViewFresh: true, View: patroni.ClusterView{Leader: "n1", Members: []patroni.MemberKey{{Name: "n1", Timeline: timeline}}}}
+	members := []patroni.MemberKey{{Name: "n1", Timeline: timeline}}
+	return node.World{ViewFresh: true, View: patroni.ClusterView{Leader: "n1", Members: members}}
 }
 
 func TestUnfinishedCheckKeepsBackups(t *testing.T) {

@@ -115,7 +115,8 @@ func TestIsRival(t *testing.T) {
 		{"it paused", func(c *rivalCase) { c.repo.read = readAtOnce(c.archivedAround(2, 10*time.Minute)) }, false, ""},
 		{"only the other one archived", func(c *rivalCase) { c.repo.read = readAtOnce(c.archivedAround(3, time.Minute)) }, false, ""},
 		{"it has archived nothing since", func(c *rivalCase) {
-			c.repo.read = readAtOnce(pgbackrest.Archive{Segments: map[pgbackrest.Segment]time.Time{{Timeline: 2}: c.later.At.Add(-time.Minute)}})
+			last := map[pgbackrest.Segment]time.Time{{Timeline: 2}: c.later.At.Add(-time.Minute)}
+			c.repo.read = readAtOnce(pgbackrest.Archive{Segments: last})
 		}, false, ""},
 		{"a takeover needs no check", func(c *rivalCase) { c.later.TookOver, c.repo.read = true, failToRead }, false, ""},
 		{"nor does a detached copy", func(c *rivalCase) { c.later.Detached, c.repo.read = true, failToRead }, false, ""},

@@ -190,7 +190,8 @@ func checkDamageDetection(t *testing.T, env *testEnv, r Runner, backups []Backup
 		t.Errorf("the repository has the evidence %+v: %v", archive.Evidence, err)
 	}
 	outline, err := r.ArchiveOutline(t.Context(), 1, backups[0].Archive)
-	if err != nil || len(outline.Segments) > 0 || !slices.Equal(outline.Evidence, archive.Evidence) || !maps.Equal(outline.Forks, archive.Forks) {
+	if err != nil || len(outline.Segments) > 0 || !slices.Equal(outline.Evidence, archive.Evidence) ||
+		!maps.Equal(outline.Forks, archive.Forks) {
 		t.Errorf("the outline of the archive is %+v: %v", outline, err)
 	}
 }
