@@ -10,6 +10,7 @@ import (
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -167,6 +168,14 @@ func TestFormerDataWithNewerCommitsNeverExpires(t *testing.T) {
 		op.setTarget(target{})
 		if fork, _ := op.forkTo(2); fork.Aside != want {
 			t.Errorf("%s may be newer, and %q expires", newer, fork.Aside)
+		}
+	}
+}
+
+func TestOnlyOwnWALIsReplayed(t *testing.T) {
+	for operation, want := range map[patroni.Operation]bool{"": true, "replay": true, patroni.OperationRestore: false} {
+		if got := hasOwnWAL(patroni.DataDirInfo{Unfinished: operation}); got != want {
+			t.Errorf("with the marker %q: %t", operation, got)
 		}
 	}
 }

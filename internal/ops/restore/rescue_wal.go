@@ -28,7 +28,7 @@ type ownWAL struct {
 
 // addTo completes r. WAL that cannot be read stays unknown, so no rescue counts on it or gives it up unasked.
 func (o *ownWAL) addTo(ctx context.Context, r *api.Repository, dataDir string) {
-	if info, err := patroni.InspectDataDir(dataDir); err != nil || info.Unfinished != "" {
+	if info, err := patroni.InspectDataDir(dataDir); err != nil || !hasOwnWAL(info) {
 		return
 	}
 	last, err := pgdata.LastWAL(ctx, dataDir)
@@ -49,6 +49,12 @@ func (o *ownWAL) addTo(ctx context.Context, r *api.Repository, dataDir string) {
 	r.Continued = o.continued
 }
 
+// hasOwnWAL is false if the WAL is that of an unfinished copy, rewind or restore. A replay that cannot be repeated has left it intact.
+func hasOwnWAL(info patroni.DataDirInfo) bool {
+	const replay = "replay" // REPLAY in assets/launcher/pgha_unfinished.py
+	return info.Unfinished == "" || info.Unfinished == replay
+}
+
 func endOf(run pgdata.WALRemains) gate.Position {
 	return gate.Position{Timeline: run.Timeline, LSN: run.LSN}
 }
@@ -59,7 +65,7 @@ func (op operation) replaysRemainingWAL() bool { return op.Rescue != nil && op.T
 func findRemainingWAL(ctx context.Context, plan recoveryPlan, dataDir string) (run pgdata.WALRemains, reach gate.Position, err error) {
 	archived := describeRepository(plan, nil).End()
 	info, err := patroni.InspectDataDir(dataDir)
-	if err != nil || info.Unfinished != "" { // the WAL is that of a copy or of an earlier attempt
+	if err != nil || !hasOwnWAL(info) {
 		return run, archived, err
 	}
 	run, err = pgdata.WALAfter(ctx, dataDir, archived.Timeline, archived.LSN, int(plan.first().timeline))
