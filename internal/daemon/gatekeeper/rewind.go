@@ -16,7 +16,8 @@ func (k *Keeper) serveRewindCheck(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	if r.URL.RawQuery == "" && verdict.Action != keep.Rewind && verdict.Action != keep.Stay { // the launcher of pgha 0.5.0 takes every 200 for a rewind
+	needsCopy := verdict.Action != keep.Rewind && verdict.Action != keep.Stay
+	if r.URL.RawQuery == "" && needsCopy { // the launcher of pgha 0.5.0 takes every 200 for a rewind
 		verdict = keep.Verdict{Action: keep.Stay, Reason: verdict.Reason + "; to move it aside: pgha reinit " + k.n.Config.Name}
 	}
 	if verdict.Action != keep.Stay {

@@ -40,7 +40,6 @@ func TestDecide(t *testing.T) {
 		"without checksums":       {Facts{LacksChecksums: true}, doubtful},
 		"not compared":            {Facts{Unchecked: "no session"}, doubtful},
 		"a copied database":       {Facts{AgainstRewind: "a copy"}, answers{Replace, Replace, MoveAside, Delete, Delete, Delete}},
-		"a copy since a restore":  {Facts{AgainstRewind: "a copy", Restored: true}, answers{Delete, Delete, MoveAside, Delete, Delete, Delete}},
 		"a copy, not compared":    {Facts{AgainstRewind: "a copy", Unchecked: "no session"}, doubtful},
 		"ahead":                   {Facts{Ahead: true}, answers{MoveAside, MoveAside, MoveAside, Stay, Delete, Delete}},
 		"another source":          {Facts{OtherSource: true}, answers{Rewind, Replace, MoveAside, Delete, Stay, Delete}},
@@ -72,6 +71,7 @@ func TestDecideByRole(t *testing.T) {
 		{Facts{Occasion: Revert, Primary: "n2"}, MoveAside},
 		{Facts{Occasion: Revert, Primary: "n2", Discard: true}, Delete},
 		{Facts{Occasion: Cleanup, Primary: "n2"}, Delete},
+		{Facts{Occasion: Diverged, Primary: "n1", Restored: true, AgainstRewind: "a copy"}, Delete},
 		{Facts{Occasion: HiddenFork, Primary: "n1", Restored: true}, Delete},
 		{Facts{Occasion: HiddenFork, Primary: "n1", Restored: true, Forced: true}, MoveAside},
 	} {

@@ -161,6 +161,9 @@ func (c forkComparison) findFork(ctx context.Context) (uint64, error) {
 		return 0, err
 	}
 	theirs, err := timelinesTask.RunOn(ctx, c.n, c.member, node.None{})
+	if isOlderVersion(err) {
+		return 0, errors.New("the primary runs an older pgha")
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -97,19 +97,19 @@ func TestComparisonPassesOnlyIfItFinishes(t *testing.T) {
 	refusal := cluster.Errorf(cluster.CodeBadRequest, "no such task")
 	restored := forkQuestion{primary: "n1", fork: 5, end: 5, isRestored: true}
 	for name, c := range map[string]struct {
-		question              forkQuestion
-		copies                copiesResult
-		copiesErr             error
-		hasLabel              bool
-		fails, forbidsARewind bool
+		question        forkQuestion
+		copies          copiesResult
+		copiesErr       error
+		hasLabel        bool
+		fails, mustCopy bool
 	}{
 		"nothing was copied": {question: restored},
-		"a copy":             {question: restored, copies: copiesResult{Search: pgdata.CopySearch{Wrong: []uint32{7}}}, forbidsARewind: true},
-		"missing WAL":        {question: restored, copies: copiesResult{Unreadable: "no segment"}, forbidsARewind: true},
-		"an older primary":   {question: restored, copiesErr: refusal, forbidsARewind: true},
+		"a copy":             {question: restored, copies: copiesResult{Search: pgdata.CopySearch{Wrong: []uint32{7}}}, mustCopy: true},
+		"missing WAL":        {question: restored, copies: copiesResult{Unreadable: "no segment"}, mustCopy: true},
+		"an older primary":   {question: restored, copiesErr: refusal, mustCopy: true},
 		"a failed search":    {question: restored, copiesErr: errors.New("no memory"), fails: true},
-		"an unstarted copy":  {question: restored, hasLabel: true, forbidsARewind: true},
-		"unreadable own WAL": {question: forkQuestion{primary: "n1", fork: 5, end: 9, isRestored: true}, forbidsARewind: true},
+		"an unstarted copy":  {question: restored, hasLabel: true, mustCopy: true},
+		"unreadable own WAL": {question: forkQuestion{primary: "n1", fork: 5, end: 9, isRestored: true}, mustCopy: true},
 		"an unknown end":     {question: forkQuestion{primary: "n1", isRestored: true}, fails: true},
 		"an unknown fork":    {question: forkQuestion{primary: "n1", timeline: 2, end: 5, isRestored: true}, fails: true},
 		"no session":         {question: forkQuestion{primary: "n1", fork: 5, end: 5}, fails: true},
@@ -123,7 +123,7 @@ func TestComparisonPassesOnlyIfItFinishes(t *testing.T) {
 		timelinesTask.Register(n, func(context.Context, node.None) ([]pgdata.Timeline, error) { return []pgdata.Timeline{{ID: 7}}, nil })
 		copiesTask.Register(n, func(context.Context, pgdata.CopySearch) (copiesResult, error) { return c.copies, c.copiesErr })
 		got := forkComparison{forkQuestion: c.question, n: n, member: cluster.Member{Name: "n1"}}.run(t.Context())
-		if (got.failure != nil) != c.fails || (got.againstRewind != "") != c.forbidsARewind || got.silence != nil {
+		if (got.failure != nil) != c.fails || (got.againstRewind != "") != c.mustCopy || got.silence != nil {
 			t.Errorf("%s: got %+v", name, got)
 		}
 	}
