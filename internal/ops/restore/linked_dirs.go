@@ -245,7 +245,7 @@ func deleteLinkedDirs(former, live string) error {
 // isIntact reports whether former data still exists with all its linked directories.
 func isIntact(data string) (bool, error) {
 	info, err := patroni.InspectDataDir(data)
-	if err != nil || info.State != patroni.DataDirValid {
+	if err != nil || info.State != patroni.DataDirValid || info.Lacks != "" {
 		return false, err
 	}
 	dirs, err := listLinkedDirs(data)

@@ -56,4 +56,8 @@ func TestFormerDataNeedsItsTablespaces(t *testing.T) {
 			t.Errorf("with %s: intact is %t (%v)", name, intact, err)
 		}
 	}
+	must.Succeed(t, os.RemoveAll(filepath.Join(former, "base")))
+	if intact, err := isIntact(former); err != nil || intact {
+		t.Errorf("without base: intact is %t (%v)", intact, err)
+	}
 }
