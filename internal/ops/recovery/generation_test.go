@@ -145,6 +145,7 @@ func (a *testNode) createFakeDatabase(t *testing.T, major string, systemID uint6
 	if err != nil {
 		t.Fatal(err)
 	}
+	writeRequiredParts(t, dir)
 }
 
 // A new generation keeps the cluster's state, drops stale keys, and does not grant the gate to any node by default.

@@ -198,6 +198,7 @@ func (r *Recovery) planData(ctx context.Context, o *recoverObservation, b *sourc
 		b.repository, b.data = repositoryView{end: end}, dataStep{fork: true}
 	case b.lacksData:
 		b.repository = r.readRepository(ctx)
+		o.commits = b.repository.correct(o.commits)
 		b.repository.comparison = comparison{} // a restore will bring the newer commits
 	default:
 		b.repository = r.readRepository(ctx)

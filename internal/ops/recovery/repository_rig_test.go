@@ -88,10 +88,19 @@ func addRepository(t *testing.T, recovery *Recovery) *repositoryRig {
 	r.setBackup("17-2", 0)
 	r.setGenerations(`{"own": {"number": 1}}`)
 	r.writeData("PG_VERSION", "17\n")
-	r.writeData("base/1/PG_VERSION", "17\n")
+	writeRequiredParts(t, r.Config.Postgres.DataDir)
 	r.writeData("global/pg_control", rigControl())
 	r.writeData("pg_wal/"+segmentName(1), walFile(1, false))
 	return r
+}
+
+// writeRequiredParts adds the files without which a data directory counts as broken.
+func writeRequiredParts(t *testing.T, dir string) {
+	for _, name := range []string{"base/5/PG_VERSION", "global/pg_filenode.map", "pg_xact/0000", "pg_multixact/offsets/0000",
+		"pg_multixact/members/0000", "pg_wal/" + segmentName(1)} {
+		must.Succeed(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
+		must.Succeed(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+	}
 }
 
 func (r *repositoryRig) write(path, text string) {

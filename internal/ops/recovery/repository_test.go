@@ -109,8 +109,10 @@ func TestPlanDataWithoutReplay(t *testing.T) {
 	r.breakAnswer(segmentName(1))
 	for _, o := range []recoverObservation{{req: api.RecoverRequest{Detach: true}}, {databaseProblem: "no database"}} {
 		var b sourceState
+		o.commits.Complete = true
 		r.planData(t.Context(), &o, &b)
-		if o.repository.comparison != (comparison{}) || b.data != (dataStep{fork: o.req.Detach}) || o.repository.end.Timeline != 1 {
+		if o.repository.comparison != (comparison{}) || b.data != (dataStep{fork: o.req.Detach}) || o.repository.end.Timeline != 1 ||
+			o.coverage().Complete != o.req.Detach {
 			t.Errorf("got %+v and %+v", o, b.data)
 		}
 	}
