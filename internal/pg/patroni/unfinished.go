@@ -34,8 +34,8 @@ const (
 	OperationDeletion Operation = "deletion"
 	OperationRewind   Operation = "pg_rewind"
 	operationUnknown  Operation = "operation"
-	// operationReplay marks a crashed standby that would get a copied database wrong if it started again.
-	operationReplay Operation = "replay"
+	// OperationReplay is the launcher's mark on a crashed standby that would get a copied database wrong if it started again.
+	OperationReplay Operation = "replay"
 )
 
 const (
@@ -57,9 +57,6 @@ func (o Operation) Err() error {
 	}
 	return fmt.Errorf("an unfinished %s has left the data inconsistent", o)
 }
-
-// SpoilsWAL reports whether the WAL in data that the operation has not finished is unusable too.
-func (o Operation) SpoilsWAL() bool { return o != "" && o != operationReplay }
 
 // pendingOperation returns the operation that has left the files in dir unfinished, or "".
 func pendingOperation(dir string) Operation {

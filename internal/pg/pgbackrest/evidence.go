@@ -22,6 +22,8 @@ const (
 	UncheckedCopy  Cause = "unchecked_copy"
 )
 
+var knownCauses = []Cause{DamagedSource, FailedCheck, DamagedPrimary, DamagedBackup, DamagedWAL, CopiedDatabase, UncheckedCopy}
+
 // Suspicion is one reason to distrust backups or WAL. Its times are Unix seconds, like those of backups.
 type Suspicion struct {
 	Cause Cause `json:"cause"`

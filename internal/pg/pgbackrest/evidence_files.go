@@ -61,7 +61,6 @@ func parseEvidence(data []byte) (e Evidence) {
 	return slices.DeleteFunc(e, func(s Suspicion) bool {
 		text := s.Source + s.Label + s.Archive + s.WAL
 		isPlain := text == "" || len(text) <= maxText && hostRE.MatchString(text)
-		isKnown := slices.Contains([]Cause{DamagedSource, FailedCheck, DamagedPrimary, DamagedBackup, DamagedWAL}, s.Cause)
-		return !isPlain || s.At <= 0 || !isKnown
+		return !isPlain || s.At <= 0 || !slices.Contains(knownCauses, s.Cause)
 	})
 }

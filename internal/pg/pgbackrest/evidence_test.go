@@ -89,3 +89,16 @@ func TestFailedReadIsNoEvidence(t *testing.T) {
 		}
 	}
 }
+
+func TestCopiedDatabaseStaysSuspectInTheRepository(t *testing.T) {
+	backups := []Backup{{Label: "20270101-000000F", StopLSN: 5}, {Label: "20270102-000000F", StopLSN: 9}}
+	for _, cause := range []Cause{CopiedDatabase, UncheckedCopy} {
+		stored, err := json.Marshal(Evidence{SuspectBackup(cause, backups[1])}.Dated(time.Now()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := parseEvidence(stored).Mark(backups); got[0].IsSuspect() || !got[1].IsSuspect() || got[1].Unrestorable {
+			t.Errorf("%s: got %+v", cause, got)
+		}
+	}
+}
