@@ -51,8 +51,7 @@ func (o *ownWAL) addTo(ctx context.Context, r *api.Repository, dataDir string) {
 
 // hasOwnWAL is false if the WAL is that of an unfinished copy, rewind or restore. A replay that cannot be repeated has left it intact.
 func hasOwnWAL(info patroni.DataDirInfo) bool {
-	const replay = "replay" // REPLAY in assets/launcher/pgha_unfinished.py
-	return info.Unfinished == "" || info.Unfinished == replay
+	return info.Unfinished == "" || info.Unfinished == patroni.OperationReplay
 }
 
 func endOf(run pgdata.WALRemains) gate.Position {
