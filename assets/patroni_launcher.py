@@ -969,7 +969,7 @@ PATCHES = (
     Patch('pgha_rewind.install',
           uses='Ha._rewind Rewind._postgresql Rewind._state Rewind._get_local_timeline_lsn '
                'Rewind._get_local_timeline_lsn_from_controldata'),
-    Patch('pgha_refill.install', uses='Bootstrap._postgresql Ha._async_executor'),
+    Patch('pgha_refill.install', uses='Bootstrap._postgresql Ha._async_executor Ha._rewind Rewind._conn_kwargs'),
     Patch('pgha_durable.install', uses='ConfigHandler._auto_conf ConfigHandler._postgresql ConfigWriter._fd ConfigWriter._filename'),
     Patch('pgha_twophase.install', uses='Rewind._postgresql'),
     Patch('pgha_crash.install', SLOWER,

@@ -28,11 +28,22 @@ def decide_refill(operation: str, has_primary: bool) -> str:
 
 
 def describe(operation: str) -> str:
+    if operation == unfinished.REPLAY:
+        return 'PostgreSQL has crashed just after a database was copied or moved, and another start would give that database wrong rows'
     return 'an unfinished %s has left the data inconsistent' % operation
 
 
 def report_waiting(operation: str) -> None:
     report('problem', describe(operation) + '. It is copied again when another node is the primary and failover is not paused')
+
+
+def keep_unreplayed(ha: Any, leader: Any) -> None:
+    """The data may have the newest commits, so it stays in place until the primary answers. A lost primary holds its key for a while."""
+    server, rewind = ha.state_handler, ha._rewind
+    if rewind.check_leader_is_not_in_recovery(rewind._conn_kwargs(leader, server.config.rewind_credentials)):
+        keep_aside(server, describe(unfinished.REPLAY))
+    else:
+        report_waiting(unfinished.REPLAY)
 
 
 def unmounted_disk() -> str:
@@ -133,8 +144,8 @@ def install() -> None:
             return bootstrap(self)
         if action == WAIT:
             report_waiting(operation)
-        elif operation == unfinished.REPLAY:  # the other databases are intact, and may have commits that the primary lacks
-            self._async_executor.try_run_async('moving the data aside', keep_aside, args=(self.state_handler, describe(operation)))
+        elif operation == unfinished.REPLAY:
+            self._async_executor.try_run_async('moving the data aside', keep_unreplayed, args=(self, self.cluster.leader))
         else:
             self._async_executor.try_run_async('moving the data aside', replace_failed, args=(self, describe(operation)))
         return describe(operation)

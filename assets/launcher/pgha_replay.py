@@ -30,11 +30,12 @@ def may_replay(server: Any) -> bool:
     if status in (HTTPStatus.OK, HTTPStatus.NOT_FOUND):  # up to pgha 0.6.0, the daemon has no such check
         return True
     if status != HTTPStatus.CONFLICT:
-        report('problem', 'PostgreSQL stays stopped until pgha has checked its data: ' + reason)
+        report('problem', 'PostgreSQL stays stopped until pgha has checked its data (%s). If that lasts while another node is the '
+               'primary: pgha reinit %s' % (reason, server.name))
         return False
     unfinished.begin(server.data_dir, origin)
     if origin == unfinished.COPY:
         failed_copies.add(reason + '. Until the copy has ended, move no database, and change none that serves as a template')
-    else:
+    elif origin == unfinished.REWIND:
         report('event', 'the data must be replaced by a copy of the primary: ' + reason)
     return False

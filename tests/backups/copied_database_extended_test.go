@@ -3,6 +3,8 @@
 package backups
 
 import (
+	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -45,7 +47,8 @@ func TestCopiedDatabase(t *testing.T) {
 	}
 	scenario("during a reinit", r.copyDuringReinit)
 	scenario("during a rewind", r.copyDuringRewind)
-	scenario("before a power cut of the replica", r.copyBeforeCrash)
+	scenario("before a power cut", r.copyBeforeCrash)
+	scenario("before the crash of a process", r.copyBeforeProcessCrash)
 	scenario("during a backup", r.copyDuringBackup)
 	scenario("during an unchecked backup", r.copyDuringUncheckedBackup)
 }
@@ -84,14 +87,38 @@ func (r *testRig) copyDuringRewind(t *testing.T, primary, replica string) {
 }
 
 func (r *testRig) copyBeforeCrash(t *testing.T, primary, replica string) {
+	breakpoint := r.holdAt(t, replica, opens("checkpointer", "/global/pg_control")) // the restartpoint never completes
 	r.runScript(t, primary, copyAndEmptyModel())
-	r.requireEqualNodes(t)
+	clustertest.AwaitTrue(t, "the restartpoint to begin", breakpoint.Reached)
 	clustertest.Must(t, r.Host(replica).Sync())
-	clustertest.Must(t, r.PowerOff(replica))
-	r.AwaitStatus(t, primary, "the loss of the replica", func(s api.Status) bool { return s.Health == api.Degraded })
+	clustertest.Must(t, r.PowerOff(primary, replica))
 	clustertest.Must(t, r.PowerOn(t.Context(), replica))
+	r.AwaitStatus(t, replica, "the refusal to start", func(s api.Status) bool {
+		return s.Leader == "" && strings.Contains(fmt.Sprint(s.Conditions), "a database was copied or moved")
+	})
+	if _, err := os.Stat(r.Host(replica).Path(clustertest.DataDir + "/base")); err != nil {
+		t.Errorf("the data has not stayed in place without a primary: %v", err)
+	}
+	clustertest.Must(t, r.PowerOn(t.Context(), primary))
 	r.requireEqualNodes(t)
 	r.removeKeptData(t, replica)
+}
+
+// PostgreSQL recovers from the crash of a process by itself, from its last restartpoint.
+func (r *testRig) copyBeforeProcessCrash(t *testing.T, primary, replica string) {
+	before := r.Query(t, primary, "SELECT pg_current_wal_lsn()")
+	r.runScript(t, primary, copyAndEmptyModel())
+	clustertest.AwaitTrue(t, "a restartpoint", func() bool {
+		return r.Query(t, replica, "SELECT redo_lsn > '"+before+"' FROM pg_control_checkpoint()", "--node", replica) == "t"
+	})
+	if _, err := r.psql(t, replica, "COPY (SELECT) TO PROGRAM 'kill -KILL $PPID'", "--node", replica); err == nil {
+		t.Fatal("the session has not crashed")
+	}
+	clustertest.AwaitTrue(t, "the recovery", func() bool {
+		_, err := r.psql(t, replica, "SELECT", "--node", replica)
+		return err == nil
+	})
+	r.requireEqualNodes(t)
 }
 
 func (r *testRig) copyDuringBackup(t *testing.T, _, _ string) {

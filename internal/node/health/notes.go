@@ -172,10 +172,14 @@ func pendingRestarts(members []api.MemberStatus) api.Conditions {
 
 // keptData reports the directories that may have data which the primary lacks. They are notes, as the nodes have new copies.
 func keptData(members []api.MemberStatus) (out api.Conditions) {
+	remedy := "do not delete it while there is no primary (pgha help kept-data)"
+	if slices.ContainsFunc(members, func(m api.MemberStatus) bool { return m.Reachable && m.Postgres == api.Primary }) {
+		remedy = "save what you need, and then delete it (pgha help kept-data)"
+	}
 	for _, m := range members {
 		if m.DataDir.Kept != "" {
 			message := m.Name + " keeps data that the primary may lack in " + api.Printable(m.DataDir.Kept)
-			out = append(out, api.CodeDataKept.New(message, "save what you need, and then delete it (pgha help kept-data)").On(m.Name))
+			out = append(out, api.CodeDataKept.New(message, remedy).On(m.Name))
 		}
 	}
 	return out

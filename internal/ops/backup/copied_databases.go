@@ -13,9 +13,6 @@ type walFetcher interface {
 	Get(ctx context.Context, repo int, name, to string) error
 }
 
-// databaseVersionsSQL returns a text that changes when the creation or the move of a database commits.
-const databaseVersionsSQL = `SELECT string_agg(oid || ':' || xmin, ' ' ORDER BY oid) FROM pg_database`
-
 // readDatabaseVersions asks the primary, because a replica may be behind the backup. It returns "" after an error.
 func (m *Manager) readDatabaseVersions(ctx context.Context) (versions string) {
 	primary, err := m.n.Member(m.n.World().View.Leader)
@@ -27,7 +24,7 @@ func (m *Manager) readDatabaseVersions(ctx context.Context) (versions string) {
 		return ""
 	}
 	defer func() { _ = conn.Close(ctx) }()
-	_ = conn.QueryRow(ctx, databaseVersionsSQL).Scan(&versions) // an error leaves it empty
+	_ = conn.QueryRow(ctx, integrity.DatabaseVersionsSQL).Scan(&versions) // an error leaves it empty
 	return versions
 }
 

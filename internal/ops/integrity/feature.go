@@ -26,7 +26,7 @@ func Feature(n *node.Node, isPrimary func() bool) ops.Feature {
 	return ops.Feature{
 		Operations: []ops.Spec{ops.Long(verify, ops.Always("pgha doctor --data"))},
 		Tasks:      func() { registerTasks(n) },
-		DataJobs:   []schedule.Job{verificationJob(n, isPrimary), comparisonJob(n, isPrimary)},
+		DataJobs:   []schedule.Job{verificationJob(n, isPrimary), comparisonJob(n, isPrimary), restartpointJob(n)},
 		Keys:       []string{Key},
 		Load:       load,
 	}

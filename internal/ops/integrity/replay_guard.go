@@ -57,7 +57,7 @@ func (g *ReplayGuard) findObstacle(ctx context.Context, replay pgdata.Replay) (s
 		}
 		search = rest.Search
 	}
-	g.n.Log.Info("checked the WAL for copied databases", "from", replay.Start, "to", search.Position, "wrong", len(search.Wrong))
+	g.n.Log.Info("checked the WAL for copied databases", "wrong", len(search.Wrong))
 	if len(search.Wrong) > 0 {
 		return "a database was copied or moved meanwhile, and this node would get wrong rows for it", nil
 	}
