@@ -136,7 +136,7 @@ func TestTextParsersOnRandomInput(t *testing.T) {
 		}
 		text = fmt.Sprintf("START WAL LOCATION: %s (file 0)\nCHECKPOINT LOCATION: %s\n", formatLSN(first), formatLSN(second))
 		points, err := recoveryPoints{}.withLabel(text)
-		if err != nil || points != (recoveryPoints{redo: first, checkpoint: second}) {
+		if err != nil || points != (recoveryPoints{redo: first, checkpoint: second, hasLabel: true}) {
 			t.Fatalf("%q: %+v, %v", text, points, err)
 		}
 		if points, err = points.withLabel(damage(text)); err == nil && points.checkpoint == 0 {
