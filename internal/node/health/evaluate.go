@@ -117,10 +117,7 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	if w.Planned != nil {
 		s.Planned = &w.Planned.PlannedSwitchover
 	}
-	var first api.Conditions // no other remedy works without the address
-	if addrs, err := net.InterfaceAddrs(); err == nil {
-		first = lostAddress(n.Config.Name, n.Config.Address, addrs, o.servingPeer != "" && o.servingPeer != o.self)
-	}
+	first := checkOwnAddress(n, o) // no other remedy works without the address
 	if len(first) > 0 {
 		s.Next = slices.Insert(s.Next, 0, api.NextStep{Action: api.StepRepairHost, Node: o.self, Text: first[0].String()})
 	}
@@ -131,6 +128,15 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	s.ToDo = slices.Concat(first.Lines(), v.todo, notes.Lines())
 	s.Findings = collectFindings(w, reports, n.Now())
 	return withEndpoints(s, w)
+}
+
+// checkOwnAddress reports that this host has lost the node's address.
+func checkOwnAddress(n *node.Node, o observation) api.Conditions {
+	addrs, err := net.InterfaceAddrs()
+	if err != nil {
+		return nil
+	}
+	return lostAddress(n.Config.Name, n.Config.Address, addrs, o.servingPeer != "" && o.servingPeer != o.self)
 }
 
 // withEndpoints adds the addresses for clients, and the settings that decide their route.
