@@ -7,8 +7,6 @@ import (
 	"math"
 	"os"
 	"slices"
-
-	"pgha/internal/base/stall"
 )
 
 // CopySearch looks in the WAL for databases that PostgreSQL has copied file by file: by CREATE DATABASE with the strategy FILE_COPY,
@@ -25,7 +23,8 @@ type CopySearch struct {
 	Consistent uint64 `json:"consistent"`
 	// BackupStart, unless it is 0, names the base backup whose end record sets Consistent.
 	BackupStart uint64 `json:"backup_start"`
-	// Copies has the OIDs of the new databases by that of their source, until the source changes. Wrong then has them.
+	// Copies has the OIDs of the new databases by that of their source, until the source changes. Wrong then has them, even if they
+	// are dropped later. It lacks the further copies that were made from them.
 	Copies map[uint32][]uint32 `json:"copies"`
 	Wrong  []uint32            `json:"wrong"`
 }
@@ -73,22 +72,10 @@ func (s *CopySearch) readLocal(ctx context.Context, dir string) error {
 }
 
 func (s *CopySearch) read(ctx context.Context, r *walReader, end uint64) error {
-	for segment := r.segment; r.position < end; {
-		if err := r.readRecord(); err != nil {
-			return err
-		}
+	return r.readUpTo(ctx, end, func() {
 		s.add(r.previous, &r.record, r.pageMagic())
 		s.Position = r.position
-		if r.segment == segment {
-			continue
-		}
-		segment = r.segment
-		stall.Advance(ctx)
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-	}
-	return nil
+	})
 }
 
 func (s *CopySearch) add(position uint64, record *walRecord, magic uint16) {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-
-	"pgha/internal/base/stall"
 )
 
 // Truncations has the least number of pages to which each relation was truncated, by [RelationKey].
@@ -50,16 +48,8 @@ func visitRecords(ctx context.Context, dir string, start, end uint64, visit func
 	}
 	defer r.close()
 	err = r.seek(start)
-	for segment := r.segment; err == nil && r.position < end; {
-		if err = r.readRecord(); err != nil {
-			break
-		}
-		visit(&r.record)
-		if r.segment != segment {
-			segment = r.segment
-			stall.Advance(ctx)
-			err = ctx.Err()
-		}
+	if err == nil {
+		err = r.readUpTo(ctx, end, func() { visit(&r.record) })
 	}
 	if r.position < end { // a flush position can lie inside a record
 		return fmt.Errorf("read the WAL since %s: %w", formatLSN(start), err)

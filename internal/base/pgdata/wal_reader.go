@@ -1,6 +1,7 @@
 package pgdata
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/stall"
 )
 
 // The format of the WAL, with PostgreSQL's names.
@@ -172,6 +174,25 @@ func (r *walReader) skipToSegment(target uint64) error {
 		remaining -= uint64(len(part))
 	}
 	r.position = roundUp(r.position, recordAlignment)
+	return nil
+}
+
+// readUpTo calls visit after each record, until the reader has reached the position end.
+func (r *walReader) readUpTo(ctx context.Context, end uint64, visit func()) error {
+	for r.position < end {
+		segment := r.segment
+		if err := r.readRecord(); err != nil {
+			return err
+		}
+		visit()
+		if r.segment == segment {
+			continue
+		}
+		stall.Advance(ctx)
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+	}
 	return nil
 }
 

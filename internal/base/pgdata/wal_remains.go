@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
 
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/stall"
 )
 
 // The functions in this file read only pg_wal, so they work on a data directory that has lost everything else.
@@ -105,15 +105,11 @@ func readRun(ctx context.Context, dir string, history timelineHistory, start, si
 	r := &walReader{dir: dir, history: history, segmentSize: size, position: start}
 	defer r.close()
 	err := r.skipToSegment(start / size)
-	for err == nil && ctx.Err() == nil {
-		if r.position > start+longPageHeader {
+	if err == nil {
+		if r.position > start+longPageHeader { // a record of the previous segment ends here
 			run.LSN = r.position
 		}
-		segment := r.segment
-		err = r.readRecord()
-		if r.segment != segment {
-			stall.Advance(ctx)
-		}
+		err = r.readUpTo(ctx, math.MaxUint64, func() { run.LSN = r.position })
 	}
 	for _, span := range history {
 		if span.begin < run.LSN {
