@@ -8,6 +8,9 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
+// databaseVersionsSQL returns a text that changes when the creation or the move of a database commits.
+const databaseVersionsSQL = `SELECT string_agg(oid || ':' || xmin, ' ' ORDER BY oid) FROM pg_database`
+
 // walFetcher is implemented by [pgbackrest.Runner].
 type walFetcher interface {
 	Get(ctx context.Context, repo int, name, to string) error
@@ -24,7 +27,7 @@ func (m *Manager) readDatabaseVersions(ctx context.Context) (versions string) {
 		return ""
 	}
 	defer func() { _ = conn.Close(ctx) }()
-	_ = conn.QueryRow(ctx, integrity.DatabaseVersionsSQL).Scan(&versions) // an error leaves it empty
+	_ = conn.QueryRow(ctx, databaseVersionsSQL).Scan(&versions) // an error leaves it empty
 	return versions
 }
 

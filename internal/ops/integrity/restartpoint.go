@@ -2,18 +2,19 @@ package integrity
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/schedule"
 	"pgha/internal/node"
+	"pgha/internal/pg/datacheck"
 	"pgha/internal/pg/patroni"
 )
 
-// DatabaseVersionsSQL returns a text that changes when the creation or the move of a database commits.
-const DatabaseVersionsSQL = `SELECT string_agg(oid || ':' || xmin, ' ' ORDER BY oid) FROM pg_database`
+// recentDatabasesSQL describes the databases that were created or changed by a transaction that had not ended at the last restartpoint.
+const recentDatabasesSQL = `SELECT coalesce(string_agg(oid || ':' || xmin, ' ' ORDER BY oid), '')
+	FROM pg_database, pg_control_checkpoint() WHERE age(xmin) <= age(oldest_active_xid)`
 
 const databasesInterval = 5 * time.Second
 
@@ -23,33 +24,35 @@ const databasesInterval = 5 * time.Second
 //
 // The request costs nothing unless the replica has replayed a new checkpoint, as it has before each such copy commits.
 func restartpointJob(n *node.Node) schedule.Job {
-	var known string
+	var secured string
 	isRunningReplica := func() bool {
 		view := n.World().View
 		self, _ := view.Member(n.Config.Name)
 		return view.Leader != n.Config.Name && patroni.IsRunningState(self.State)
 	}
 	run := func(ctx context.Context) error {
-		versions, err := readDatabaseVersions(ctx, n)
+		recent, err := readRecentDatabases(ctx, n)
 		if err != nil { // status reports a server that does not answer
+			n.Log.Debug("cannot look for copied databases", "err", err)
 			return nil
 		}
-		if known != "" && versions != known {
-			if err := writeRestartpoint(ctx, n); err != nil {
-				return err
-			}
+		if recent == "" || recent == secured {
+			return nil
 		}
-		known = versions
+		if err := writeRestartpoint(ctx, n); err != nil {
+			return err
+		}
+		secured = recent
 		return nil
 	}
 	return schedule.Job{Name: "secure copied databases", While: isRunningReplica, Every: databasesInterval, Long: true, Run: run}
 }
 
-func readDatabaseVersions(ctx context.Context, n *node.Node) (versions string, err error) {
+func readRecentDatabases(ctx context.Context, n *node.Node) (recent string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, databasesInterval)
 	defer cancel()
-	err = n.ReadLocalPostgres(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, DatabaseVersionsSQL).Scan(&versions) })
-	return versions, err
+	err = n.ReadLocalPostgres(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, recentDatabasesSQL).Scan(&recent) })
+	return recent, err
 }
 
 func writeRestartpoint(ctx context.Context, n *node.Node) error {
@@ -59,10 +62,5 @@ func writeRestartpoint(ctx context.Context, n *node.Node) error {
 	if err != nil {
 		return err
 	}
-	conn, err := n.ConnectPostgres(ctx, self, "postgres")
-	if err != nil {
-		return err
-	}
-	_, err = conn.Exec(ctx, "CHECKPOINT")
-	return errors.Join(err, conn.Close(context.WithoutCancel(ctx)))
+	return datacheck.Checkpoint(ctx, []datacheck.Copy{CopyOn(n, self)})
 }

@@ -87,7 +87,8 @@ func (c forkComparison) run(ctx context.Context) forkResult {
 	if result.failure != nil {
 		c.n.Log.Warn("cannot compare the files with those of the primary", "err", result.failure)
 	} else {
-		c.n.Log.Info("compared the files with those of the primary", "damaged", len(result.losses), "took", time.Since(started))
+		took := time.Since(started).Round(time.Millisecond)
+		c.n.Log.Info("compared the files with those of the primary", "damaged", len(result.losses), "took", took)
 	}
 	return result
 }
