@@ -20,13 +20,18 @@ const createModel = `CREATE DATABASE churn_model;
 CREATE TABLE items (id int PRIMARY KEY); INSERT INTO items SELECT generate_series(1, 1000); VACUUM FREEZE items;
 `
 
+// copyDatabase returns a statement that copies a database file by file.
+func copyDatabase(template, name string) string {
+	statement := "CREATE DATABASE " + name + " TEMPLATE " + template
+	if pgserver.Installed().Major >= 15 {
+		statement += " STRATEGY FILE_COPY"
+	}
+	return statement + ";"
+}
+
 // copyAndEmptyModel leaves 1,000 rows in churn_shop. A replay onto the later files of its template leaves none.
 func copyAndEmptyModel() string {
-	strategy := " STRATEGY FILE_COPY"
-	if pgserver.Installed().Major < 15 {
-		strategy = ""
-	}
-	return "CREATE DATABASE churn_shop TEMPLATE churn_model" + strategy + `;
+	return copyDatabase("churn_model", "churn_shop") + `
 \connect churn_model
 DELETE FROM items; VACUUM items; CHECKPOINT;
 `
@@ -49,6 +54,7 @@ func TestCopiedDatabase(t *testing.T) {
 	scenario("during a rewind", r.copyDuringRewind)
 	scenario("before a power cut", r.copyBeforeCrash)
 	scenario("before the crash of a process", r.copyBeforeProcessCrash)
+	scenario("while the replica is off", r.copyWithoutReplica)
 	scenario("during a backup", r.copyDuringBackup)
 	scenario("during an unchecked backup", r.copyDuringUncheckedBackup)
 }
@@ -104,10 +110,25 @@ func (r *testRig) copyBeforeCrash(t *testing.T, primary, replica string) {
 	r.removeKeptData(t, replica)
 }
 
-// PostgreSQL recovers from the crash of a process by itself, from its last restartpoint.
 func (r *testRig) copyBeforeProcessCrash(t *testing.T, primary, replica string) {
 	before := r.Query(t, primary, "SELECT pg_current_wal_lsn()")
 	r.runScript(t, primary, copyAndEmptyModel())
+	r.crashProcessAfterRestartpoint(t, replica, before)
+}
+
+// The replica replays the copy at its start, before its daemon has seen the list of databases without it.
+func (r *testRig) copyWithoutReplica(t *testing.T, primary, replica string) {
+	clustertest.Must(t, r.PowerOff(replica))
+	r.runScript(t, primary, "CREATE TABLE alone (); DROP TABLE alone; CHECKPOINT;") // waits until commits need no replica
+	before := r.Query(t, primary, "SELECT pg_current_wal_lsn()")
+	r.runScript(t, primary, copyAndEmptyModel())
+	clustertest.Must(t, r.PowerOn(t.Context(), replica))
+	r.AwaitHealthy(t)
+	r.crashProcessAfterRestartpoint(t, replica, before)
+}
+
+// PostgreSQL recovers from the crash of a process by itself, from its last restartpoint. That must be past the position before.
+func (r *testRig) crashProcessAfterRestartpoint(t *testing.T, replica, before string) {
 	clustertest.AwaitTrue(t, "a restartpoint", func() bool {
 		return r.Query(t, replica, "SELECT redo_lsn > '"+before+"' FROM pg_control_checkpoint()", "--node", replica) == "t"
 	})
@@ -147,7 +168,12 @@ func (r *testRig) copyDuringUncheckedBackup(t *testing.T, primary, _ string) {
 	r.runScript(t, primary, copyAndEmptyModel())
 	clustertest.Must(t, breakpoint.Release())
 	clustertest.Must(t, <-ended)
-	if side := r.requireEqualRestore(t); !strings.Contains(side.Warning, `database "churn_shop" was copied or moved during the backup`) {
-		t.Errorf("the restore does not name the skipped backup: %+v", side)
+	r.runScript(t, primary, copyDatabase("churn_shop", "churn_heir"))
+	warning := r.requireEqualRestore(t).Warning
+	for _, want := range []string{`"churn_shop" was copied or moved during the backup`, `"churn_heir" may stem from one that was copied`} {
+		if !strings.Contains(warning, want) {
+			t.Errorf("the restore does not say that the database %s: %s", want, warning)
+		}
 	}
+	r.runScript(t, primary, "DROP DATABASE churn_heir WITH (FORCE);")
 }

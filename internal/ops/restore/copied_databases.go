@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path"
 	"slices"
+	"strconv"
 	"time"
 
 	"pgha/internal/base/pgdata"
@@ -31,20 +33,23 @@ func listDatabaseDirs(dataDir string) map[string]time.Time {
 	return dates
 }
 
-// hasNewDatabaseDir takes two results of listDatabaseDirs.
-func hasNewDatabaseDir(before, after map[string]time.Time) bool {
+// findNewDatabases takes two results of listDatabaseDirs, and returns the OIDs of the databases that were created or moved in between.
+func findNewDatabases(before, after map[string]time.Time) (oids []uint32) {
 	for dir, date := range after {
-		if former, existed := before[dir]; !existed || !former.Equal(date) {
-			return true
+		oid, err := strconv.ParseUint(path.Base(dir), 10, 32) // fails for pgsql_tmp
+		if former, existed := before[dir]; err == nil && (!existed || !former.Equal(date)) {
+			oids = append(oids, uint32(oid))
 		}
 	}
-	return false
+	slices.Sort(oids)
+	return slices.Compact(oids)
 }
 
 // findMiscopied describes the restored databases that have wrong rows because of this backup, or returns "".
 // It fetches the backup's WAL a second time, but only if the replay has created a database.
 func (r *recovery) findMiscopied(ctx context.Context, s *scratchServer, plan recoveryPlan, c candidate) (string, error) {
-	if !hasNewDatabaseDir(r.restoredDatabases, listDatabaseDirs(r.dataDir())) {
+	created := findNewDatabases(r.restoredDatabases, listDatabaseDirs(r.dataDir()))
+	if len(created) == 0 {
 		return "", nil
 	}
 	scratch := plan.openWAL(c, r.dataDir()).path()
@@ -58,15 +63,21 @@ func (r *recovery) findMiscopied(ctx context.Context, s *scratchServer, plan rec
 	if err != nil {
 		return "", fmt.Errorf("pgha could not check whether a database was copied during the backup; repeat the restore: %w", err)
 	}
+	if len(wrong) == 0 {
+		return "", nil
+	}
 	var problems []string
-	slices.Sort(wrong)
-	for _, oid := range slices.Compact(wrong) {
+	for _, oid := range created {
 		names, err := s.queryColumn(ctx, fmt.Sprint("SELECT datname::text FROM pg_database WHERE oid = ", oid))
 		if err != nil {
 			return "", err
 		}
-		for _, name := range names { // none if it was dropped before the target
-			problems = append(problems, fmt.Sprintf("database %q was copied or moved during the backup %s, and may have wrong rows", name, c.Label))
+		cause := "was copied or moved"
+		if !slices.Contains(wrong, oid) { // any later database may have had a wrong one as its template
+			cause = "may stem from one that was copied or moved"
+		}
+		for _, name := range names { // none if its creation has failed
+			problems = append(problems, fmt.Sprintf("database %q %s during the backup %s, and may have wrong rows", name, cause, c.Label))
 		}
 	}
 	return joinWarnings(problems...), nil
