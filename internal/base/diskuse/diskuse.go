@@ -3,6 +3,8 @@
 package diskuse
 
 import (
+	"cmp"
+	"errors"
 	"io/fs"
 	"path/filepath"
 	"regexp"
@@ -120,7 +122,7 @@ func ListTemporary(dataDir, path string) Temporary {
 		if !SameDisk(dir, path) {
 			continue
 		}
-		VisitFiles(dir, func(file string, size uint64) {
+		_ = VisitFiles(dir, func(file string, size uint64) { // an unreadable file cannot be freed either
 			if match := temporaryRE.FindStringSubmatch(file); match != nil {
 				pid, _ := strconv.Atoi(match[1]) // a number out of range belongs to no process
 				out[pid] += size
@@ -130,17 +132,22 @@ func ListTemporary(dataDir, path string) Temporary {
 	return out
 }
 
-// VisitFiles calls visit for each regular file below dir. It omits what is unreadable or deleted meanwhile, and follows a symbolic link
-// only if dir itself is one.
-func VisitFiles(dir string, visit func(path string, size uint64)) {
+// VisitFiles calls visit for each regular file below dir. It omits what is deleted meanwhile, and follows a symbolic link only if dir
+// itself is one. It continues past what is unreadable, and returns the first such error.
+func VisitFiles(dir string, visit func(path string, size uint64)) (first error) {
 	_ = filepath.WalkDir(dir+"/", func(path string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Type().IsRegular() {
-			if info, err := entry.Info(); err == nil {
+			var info fs.FileInfo
+			if info, err = entry.Info(); err == nil {
 				visit(path, uint64(info.Size()))
 			}
 		}
+		if !errors.Is(err, fs.ErrNotExist) {
+			first = cmp.Or(first, err)
+		}
 		return nil
 	})
+	return first
 }
 
 // SameDisk reports whether two paths exist on the same file system.

@@ -109,7 +109,7 @@ func findLargest(paths config.Paths, dataDir, dir string, space diskuse.Space) c
 	size := func(tops ...string) (bytes uint64) {
 		for _, top := range tops {
 			if diskuse.SameDisk(top, dir) {
-				diskuse.VisitFiles(top, func(_ string, size uint64) { bytes += size })
+				_ = diskuse.VisitFiles(top, func(_ string, size uint64) { bytes += size }) // the sum is only shown
 			}
 		}
 		return bytes

@@ -56,6 +56,9 @@ func (m *Manager) checkBeforeDeletion(ctx context.Context, engine Engine, f dele
 		if err != nil {
 			return c, uncheckedError(fmt.Errorf("read the repository: %w", err))
 		}
+		if err := requireEvidence(f, outline.LostEvidence); err != nil {
+			return c, uncheckedError(err)
+		}
 		outlines[b.Archive] = outline
 		c.stored = append(c.stored, outline.Evidence...)
 	}
@@ -69,6 +72,16 @@ func requireRecentState(w node.World) error {
 		return nil
 	}
 	return errors.New("this node cannot read the cluster's state from etcd: see pgha status")
+}
+
+// requireEvidence holds up an expiry while a damaged record, written at the time lost, may be about the newest full backup.
+// It holds up no deletion for space, because that would prevent the next backup.
+func requireEvidence(f deletionFacts, lost time.Time) error {
+	isNewer := func(b pgbackrest.Backup) bool { return b.Full && b.Start.After(lost) }
+	if lost.IsZero() || f.retention == 0 || slices.ContainsFunc(f.backups, isNewer) {
+		return nil
+	}
+	return errors.New("the repository's record of suspect backups is damaged; they expire after pgha backup now --full")
 }
 
 func uncheckedError(cause error) error {

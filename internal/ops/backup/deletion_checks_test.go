@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -11,10 +12,12 @@ import (
 	"pgha/api"
 	"pgha/internal/base/poll"
 	"pgha/internal/base/stall"
+	"pgha/internal/model/clocks"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 )
 
 // archiveRead stands for the work of listing an archive.
@@ -135,6 +138,50 @@ func TestUnreadStateKeepsBackups(t *testing.T) {
 	n.SetWorld(fresh)
 	_, err = m.takeBackup(t.Context(), Request{Full: true})
 	checkError(t, "the same backup with a quorum", err, "")
+}
+
+func TestDamagedEvidenceDelaysExpiry(t *testing.T) {
+	byAge := deletionFacts{retention: day, now: onDay(9), clock: clocks.Verdict{State: clocks.Confirmed}}
+	for _, tc := range []struct {
+		name, backups string
+		reason        deletionFacts
+		deleted, fail string
+	}{
+		{"it may be about the newest backup", "F1 F2 F3 I5", byAge, "", "they expire after pgha backup now --full"},
+		{"a full backup has followed", "F1 F2 F3 F5", byAge, "F1 F2", ""},
+		{"that backup lacks room", "F1 F2 F3", deletionFacts{shortfall: gb}, "F1", ""},
+	} {
+		_, m := newNode(t, cluster.RoleData, nil, -1)
+		backups := onFirstTimeline(tc.backups)
+		for i := range backups {
+			backups[i].Repo = 1
+		}
+		engine := &outlineEngine{own: readAtOnce(pgbackrest.Archive{LostEvidence: onDay(4)}), other: readAtOnce(pgbackrest.Archive{})}
+		_, _, err := m.applyDeletion(t.Context(), engine, backups, func() deletionFacts { return tc.reason })
+		checkError(t, tc.name, err, tc.fail)
+		if deleted := strings.Join(engine.deleted, " "); deleted != tc.deleted {
+			t.Errorf("%s: deleted %q, want %q", tc.name, deleted, tc.deleted)
+		}
+	}
+}
+
+func TestUnmeasuredWALKeepsBackups(t *testing.T) {
+	engine := &fakeEngine{backups: parseBackups("F1 F2 F3")}
+	n, m := newNode(t, cluster.RoleData, engine, gb)
+	n.Paths.Lib = t.TempDir()
+	must.Succeed(t, os.WriteFile(n.Paths.Backup(), nil, 0o600)) // no path below it can be read
+	reclaim := func() bool {
+		return m.reclaimSpace(t.Context(), func() deletionFacts { return deletionFacts{shortfall: 1} })
+	}
+	_, err := m.takeBackup(t.Context(), Request{Full: true})
+	checkError(t, "a backup that lacks room", err, "could not check whether they are still needed: measure the archived WAL")
+	if reclaim() || len(engine.backups) != 3 {
+		t.Errorf("the backups are %+v", engine.backups)
+	}
+	must.Succeed(t, os.Remove(n.Paths.Backup()))
+	if !reclaim() {
+		t.Error("nothing is deleted from a readable repository")
+	}
 }
 
 func TestDeletionReadsEveryArchive(t *testing.T) {

@@ -160,7 +160,11 @@ func (m *Manager) reclaimSpace(ctx context.Context, observe func() deletionFacts
 		m.n.Log.Warn("the disk is nearly full, and its backups cannot be listed", "err", err)
 		return false
 	}
-	walBefore := m.measureWAL(info.Backups)
+	walBefore, err := m.measureWAL(info.Backups)
+	if err != nil {
+		m.n.Log.Warn("the disk is nearly full, and its oldest backup was not deleted", "err", err)
+		return false
+	}
 	d, remaining, err := m.applyDeletion(ctx, engine, info.Backups, func() deletionFacts {
 		f := observe()
 		f.walBefore = walBefore

@@ -25,11 +25,12 @@ func (m *Manager) withBackups(f deletionFacts, backups []pgbackrest.Backup) dele
 	return f
 }
 
-// measureWAL returns [deletionFacts.walBefore] for a repository in a directory.
-func (m *Manager) measureWAL(backups []pgbackrest.Backup) map[string]int64 {
+// measureWAL returns [deletionFacts.walBefore] for a repository in a directory. Sizes that are too small would delete more backups than
+// necessary, so none is deleted after an error.
+func (m *Manager) measureWAL(backups []pgbackrest.Backup) (map[string]int64, error) {
 	dir, ok := m.repoDir()
 	if !ok {
-		return nil
+		return nil, nil
 	}
 	sizes := map[string]int64{}
 	for i, first := range backups {
@@ -37,15 +38,18 @@ func (m *Manager) measureWAL(backups []pgbackrest.Backup) map[string]int64 {
 			continue
 		}
 		archive := filepath.Join(dir, m.n.State.ClusterID, "archive", pgbackrest.Stanza, first.Archive)
-		diskuse.VisitFiles(archive, func(path string, size uint64) {
+		err := diskuse.VisitFiles(archive, func(path string, size uint64) {
 			for _, b := range backups[i:] {
 				if b.Full && (b.Archive != first.Archive || filepath.Base(path) < b.From.String()) {
 					sizes[b.Label] += int64(size)
 				}
 			}
 		})
+		if err != nil {
+			return nil, uncheckedError(fmt.Errorf("measure the archived WAL: %w", err))
+		}
 	}
-	return sizes
+	return sizes, nil
 }
 
 // expire applies the retention to the backups of a repository, and returns those that remain.

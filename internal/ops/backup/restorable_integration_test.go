@@ -147,7 +147,9 @@ func TestRepositoryLifecycle(t *testing.T) {
 	}
 	archive, err := b.runner(n.Paths.BackupConf()).Archive(ctx, externalRepo, left[0].Archive)
 	must.Succeed(t, err)
-	if gaps := pgbackrest.FindGaps(archive, left, 1<<20); len(gaps) > 0 || b.measureWAL(left)[newest.Label] == 0 {
+	walBefore, err := b.measureWAL(left)
+	must.Succeed(t, err)
+	if gaps := pgbackrest.FindGaps(archive, left, 1<<20); len(gaps) > 0 || walBefore[newest.Label] == 0 {
 		t.Errorf("the WAL after the good backup is incomplete: %+v", gaps)
 	}
 

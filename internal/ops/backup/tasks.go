@@ -288,7 +288,11 @@ func (m *Manager) planRoom(backups []pgbackrest.Backup, need int64, choose func(
 	if free < 0 || free >= need {
 		return deletion{}, nil
 	}
-	f := deletionFacts{shortfall: need - free - temporary, walBefore: m.measureWAL(backups), repoScratch: copies}
+	walBefore, err := m.measureWAL(backups)
+	if err != nil {
+		return deletion{}, err
+	}
+	f := deletionFacts{shortfall: need - free - temporary, walBefore: walBefore, repoScratch: copies}
 	d, err := choose(m.withBackups(f, backups))
 	switch {
 	case err != nil, len(d.fulls) > 0:

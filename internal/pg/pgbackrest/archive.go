@@ -62,6 +62,8 @@ type Archive struct {
 	// Evidence is that of [Runner.StoreEvidence]. A mere listing has only EvidenceFiles, with their times.
 	Evidence      Evidence
 	EvidenceFiles map[string]time.Time
+	// LostEvidence is the time of the newest of these files that is damaged.
+	LostEvidence time.Time
 }
 
 var (

@@ -10,7 +10,6 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"time"
 
 	"pgha/internal/base/stall"
 )
@@ -38,18 +37,22 @@ func (r Runner) StoreEvidence(ctx context.Context, e Evidence) error {
 	return r.attach(ctx, fmt.Sprintf("%s%x", evidencePrefix, sum[:8]), data, "--reset-pg1-path")
 }
 
-// readEvidence merges the files of an archive's directory. A damaged one must not prevent a restore.
-func (r Runner) readEvidence(ctx context.Context, repo int, dir string, files map[string]time.Time) (all Evidence, _ error) {
+// readEvidence merges the files of an archive's directory into a. A damaged one must not prevent a restore.
+func (r Runner) readEvidence(ctx context.Context, repo int, dir string, a *Archive) error {
+	files := a.EvidenceFiles
 	names := slices.SortedFunc(maps.Keys(files), func(a, b string) int { return files[b].Compare(files[a]) })
 	for _, name := range names[:min(len(names), maxEvidenceFiles)] {
 		data, err := r.readFile(ctx, repo, dir+"/"+name)
 		if err != nil && !errors.Is(err, ErrDamaged) && !errors.Is(err, fs.ErrNotExist) {
-			return nil, err
+			return err
 		}
 		stall.Advance(ctx)
-		all = all.Merge(parseEvidence(data))
+		if !json.Valid(data) && a.LostEvidence.IsZero() {
+			a.LostEvidence = files[name]
+		}
+		a.Evidence = a.Evidence.Merge(parseEvidence(data))
 	}
-	return all, nil
+	return nil
 }
 
 // parseEvidence drops what pgha would not have written: PostgreSQL's user can write the file, and its content goes to etcd and terminals.

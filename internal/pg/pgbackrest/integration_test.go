@@ -184,9 +184,12 @@ func checkDamageDetection(t *testing.T, env *testEnv, r Runner, backups []Backup
 	}
 	must.Succeed(t, r.StoreEvidence(t.Context(), want[:1].Dated(backups[0].Stop)))
 	must.Succeed(t, r.StoreEvidence(t.Context(), want[1:].Dated(backups[0].Stop)))
+	if archive, err = r.Archive(t.Context(), 1, backups[0].Archive); err != nil || !archive.LostEvidence.IsZero() {
+		t.Errorf("intact evidence is lost since %s: %v", archive.LostEvidence, err)
+	}
 	env.write(t, "store/shop/archive/main/"+backups[0].Archive+"/"+evidencePrefix+"00", "damaged")
 	archive, err = r.Archive(t.Context(), 1, backups[0].Archive)
-	if err != nil || !slices.Equal(archive.Evidence, want.Dated(backups[0].Stop)) {
+	if err != nil || archive.LostEvidence.IsZero() || !slices.Equal(archive.Evidence, want.Dated(backups[0].Stop)) {
 		t.Errorf("the repository has the evidence %+v: %v", archive.Evidence, err)
 	}
 	outline, err := r.ArchiveOutline(t.Context(), 1, backups[0].Archive)

@@ -300,7 +300,7 @@ func (r Runner) readArchive(ctx context.Context, repo int, archive string, listF
 			return Archive{}, fmt.Errorf("history of timeline %d: %w", timeline, err)
 		}
 	}
-	a.Evidence, err = r.readEvidence(ctx, repo, dir, a.EvidenceFiles)
+	err = r.readEvidence(ctx, repo, dir, &a)
 	return a, err
 }
 
