@@ -33,6 +33,13 @@ func TestDecide(t *testing.T) {
 		f.Primary, f.FailoverBlocker = "", "n2 is not in sync yet"
 		silence(&f.Members[0])
 	}
+	loseSiteInMove := func(f *Facts, isComplete bool) {
+		silence(&f.Members[0])
+		silence(&f.Members[2])
+		f.Primary, f.Quorum = "", QuorumLost
+		f.Members[1].Site, f.Members[1].Postgres = "west", api.Primary
+		f.Members[1].Recovery = api.RecoverySource{Text: "its data", Complete: isComplete}
+	}
 	for name, c := range map[string]struct {
 		change func(f *Facts, n1, n2 member)
 		want   string
@@ -81,6 +88,10 @@ func TestDecide(t *testing.T) {
 		"cut off": {func(f *Facts, _, _ member) { losePrimary(f); f.Quorum = QuorumElsewhere }, "wait; ask_node w"},
 		"replaced": {func(_ *Facts, _, n2 member) { n2.OutOfService = api.CodeGenerationReplaced },
 			"run n2 pgha reset; run n2 pgha recover quorum --overrule"},
+		"a site is lost at the end of a move": {func(f *Facts, _, _ member) { loseSiteInMove(f, true) },
+			"start_host n1; start_host w; run n2 pgha site move"},
+		"and may have further commits": {func(f *Facts, _, _ member) { loseSiteInMove(f, false) },
+			"start_host n1; start_host w; run n2 pgha site move --allow-data-loss"},
 		"a stopped restore": {func(f *Facts, _, _ member) {
 			f.Restoring = &api.Restoring{Node: "n1", Stopped: true, GoOn: "pgha restore"}
 		},
