@@ -135,6 +135,9 @@ func replicationDurability(o observation) api.Promise {
 			Text: "asynchronous, and no replica streams in the active site: the loss of the primary would lose the latest commits"}
 	case o.async:
 		return asyncDurability(o, lag, replicas)
+	case len(sync) == 0 && o.leader == "" && o.isBroken(o.lastPrimary):
+		text := "synchronous; there is no primary now, and the last commits may be only in the WAL and the backups of " + o.lastPrimary
+		return api.Promise{Mode: "sync", AtRisk: true, Text: text}
 	case len(sync) == 0 && len(behind) > 0:
 		text := "synchronous; there is no primary now, and acknowledged commits are missing on " + strings.Join(behind, ", ")
 		return api.Promise{Mode: "sync", AtRisk: true, Text: text}
@@ -143,6 +146,12 @@ func replicationDurability(o observation) api.Promise {
 			"and every acknowledged commit is on %s and on %s", o.lastPrimary, strings.Join(o.strictCopies, " or "))}
 	case o.leader == "":
 		return durabilityWithoutPrimary(cmp.Or(o.lastPrimary, o.unreachableLeader, "the last primary"), sync, listed)
+	case o.isBroken(o.leader):
+		text := "synchronous, but the data directory of " + o.leader + " is broken"
+		if len(listed) > 0 {
+			text += ": the commits are safe only on " + strings.Join(listed, ", ")
+		}
+		return api.Promise{Mode: "sync", AtRisk: true, Text: text}
 	case len(sync) > 0:
 		return api.Promise{Mode: "sync", Holds: true,
 			Text: "synchronous: every acknowledged commit is on " + o.leader + " and " + strings.Join(sync, ", ")}

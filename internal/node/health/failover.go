@@ -44,10 +44,7 @@ func singlePointsOfFailure(o observation, voters int) (gaps api.Conditions) {
 		if reason := clientAccessBlocker(o, lost); reason != "" {
 			addGap(lost.Name, reason)
 		}
-		if lost.Name != o.leader {
-			continue
-		}
-		if reason := cmp.Or(failoverBlocker(o), candidateDeficiencies(o)); reason != "" {
+		if reason := dataBlocker(o, lost); reason != "" {
 			addGap(lost.Name, reason)
 		}
 	}
@@ -59,6 +56,22 @@ func singlePointsOfFailure(o observation, voters int) (gaps api.Conditions) {
 		}
 	}
 	return gaps
+}
+
+// dataBlocker returns why no node could serve the data without the member lost, or "".
+func dataBlocker(o observation, lost api.MemberStatus) string {
+	switch {
+	case lost.Name == o.leader:
+		return cmp.Or(failoverBlocker(o), candidateDeficiencies(o))
+	case lost.Role == cluster.RoleData && o.isBroken(o.leader):
+		return "the data directory of the primary " + o.leader + " is broken"
+	}
+	return ""
+}
+
+// isBroken reports whether a node's data directory has lost a part. Its PostgreSQL may run until it needs that part.
+func (o observation) isBroken(name string) bool {
+	return slices.ContainsFunc(o.members, func(m api.MemberStatus) bool { return m.Name == name && m.DataDir.State == api.DataDirBroken })
 }
 
 // clientAccessBlocker returns why no client could connect without the member lost, or "".
@@ -107,7 +120,7 @@ func candidateDeficiencies(o observation) string {
 		if s.Refusal(m, m.Name) != "" {
 			continue
 		}
-		if m.Data.IsDamaged() {
+		if m.Data.IsDamaged() || m.DataDir.State == api.DataDirBroken {
 			reasons = append(reasons, m.Name+" has damaged data")
 		}
 		if len(m.Fails) > 0 {

@@ -21,6 +21,7 @@ func healthyObservation() observation {
 }
 
 func TestAssess(t *testing.T) {
+	broken := api.DataDir{State: api.DataDirBroken, Lacks: "base", Blocked: true}
 	for _, tc := range []struct {
 		name     string
 		change   func(*observation)
@@ -174,6 +175,10 @@ func TestAssess(t *testing.T) {
 		}, api.NoLeader, false, "in progress on n1",
 			"n1 is no longer a member, and the other nodes have the data from before the restore: pgha restore undo", false},
 		{"two voters", func(o *observation) { o.members = o.members[:2] }, api.Degraded, false, "lose its quorum", "2 voters", true},
+		{"the primary has lost a part", func(o *observation) { o.members[0].DataDir = broken }, api.Degraded, false,
+			"the loss of n2 is not covered: the data directory of the primary n1 is broken", "move it back", false},
+		{"the replica has lost a part", func(o *observation) { o.members[1].DataDir = broken }, api.Degraded, false,
+			"the loss of n1 is not covered: n2 has damaged data", "pgha reinit n2", false},
 		{"databases nobody has looked at", func(o *observation) { o.members[1].Unseen = 7 }, api.Degraded, true, "needs attention",
 			"wait: checking the extensions and locales of 7 databases on n2", true},
 		{"a database that never answers", func(o *observation) { o.members[1].Silent = []string{"big"} },
@@ -282,5 +287,14 @@ func TestTwoNodesSurviveLossOfLearner(t *testing.T) {
 	o.members[1].Etcd = api.EtcdLearner
 	if v := assess(o); strings.Contains(v.text, "loss of n2") {
 		t.Errorf("the loss of the learner's node is survivable, but: %s", v.text)
+	}
+}
+
+func TestBrokenLastPrimaryMayHaveLastCommits(t *testing.T) {
+	o := healthyObservation()
+	o.leader, o.lastPrimary, o.members[1].Sync = "", "n1", false
+	o.members[0].Postgres, o.members[0].DataDir = "", api.DataDir{State: api.DataDirBroken, Lacks: "base", Blocked: true}
+	if got := assess(o).durability; !got.AtRisk || !strings.Contains(got.Text, "may be only in the WAL and the backups of n1") {
+		t.Errorf("got %+v", got)
 	}
 }

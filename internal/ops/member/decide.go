@@ -23,6 +23,7 @@ type leaveObservation struct {
 	noSuccessorReason string
 	data              bool // it is a data node
 	copies            int  // other data nodes with PostgreSQL running, or stopped for a restore on this node
+	lastIntact        bool // it answers and its data is intact, but that of each of these copies is broken or damaged
 	lastInSite        bool // all other data nodes are remote
 	noPrimary         bool
 	allowEven         bool // the operator accepts an even number of voters
@@ -49,6 +50,8 @@ func decideLeave(o leaveObservation) (bool, string) {
 		return false, "there is no primary now, and it may have the newest data: wait for a failover (pgha status), or see pgha failover"
 	case o.data && o.copies == 0:
 		return false, "it is the last data node with data: add another one first (pgha token create) and wait until it is in sync"
+	case o.lastIntact:
+		return false, "it has the only intact data: first repair the other nodes as pgha status says"
 	}
 	if reason := evenVotersBlocker(o); reason != "" {
 		return false, reason
@@ -174,9 +177,11 @@ func observeLeave(w node.World, s api.Status, name string) leaveObservation {
 	o.lastInSite = len(active) == 1 && active[0].Name == name &&
 		slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Remote && m.Role == cluster.RoleData })
 	restoring := w.Restoring != nil && !w.Restoring.Serves && w.Restoring.Node == name
+	var isIntact, hasIntactCopy bool
 	for _, m := range s.Members {
 		switch {
 		case m.Name == name:
+			isIntact = hasIntactData(m)
 			o.voter, o.unreachable, o.data = m.Voter(), !m.Reachable || m.Voter() && !m.Votes(), m.Role == cluster.RoleData
 			o.lostInRestore = restoring && !m.Reachable
 			continue
@@ -185,10 +190,16 @@ func observeLeave(w node.World, s api.Status, name string) leaveObservation {
 		}
 		if m.Role == cluster.RoleData && !m.Remote && m.Reachable && (m.Postgres != "" || restoring) {
 			o.copies++
+			hasIntactCopy = hasIntactCopy || hasIntactData(m)
 		}
 	}
+	o.lastIntact = isIntact && o.copies > 0 && !hasIntactCopy
 	succession := api.Succession{Primary: s.Leader, Paused: w.View.Paused, Async: w.Settings.Async, MaxLag: w.View.MaxLag(),
 		Members: s.Members}
 	o.successor, o.noSuccessorReason = succession.Predict()
 	return o
+}
+
+func hasIntactData(m api.MemberStatus) bool {
+	return m.Role == cluster.RoleData && m.Reachable && !m.DataDir.IsAbsent() && !m.Data.NeedsCopy()
 }

@@ -8,6 +8,7 @@ import (
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
+	"pgha/internal/pg/datacheck"
 )
 
 func TestDecideLeave(t *testing.T) {
@@ -203,5 +204,28 @@ func TestDecideReplace(t *testing.T) {
 			tc.change(&o)
 			checkDecision(t, decideReplace(o), tc.want, tc.wantText)
 		})
+	}
+}
+
+func TestLastIntactDataStays(t *testing.T) {
+	broken := api.MemberStatus{DataDir: api.DataDir{State: api.DataDirBroken}}
+	damaged := api.MemberStatus{Data: api.DataState{Damage: []datacheck.Finding{{Fault: datacheck.MissingFile}}}}
+	for name, c := range map[string]struct {
+		primary, leaving  api.MemberStatus
+		isLost, isRefused bool
+	}{
+		"both are intact":     {},
+		"a broken primary":    {primary: broken, isRefused: true},
+		"a damaged primary":   {primary: damaged, isRefused: true},
+		"both are damaged":    {primary: damaged, leaving: damaged},
+		"the replica is lost": {primary: damaged, isLost: true},
+	} {
+		n1, n2 := c.primary, c.leaving
+		n1.Name, n1.Role, n1.Reachable, n1.Postgres = "n1", cluster.RoleData, true, api.Primary
+		n2.Name, n2.Role, n2.Reachable = "n2", cluster.RoleData, !c.isLost
+		ok, reason := decideLeave(observeLeave(node.World{}, api.Status{Leader: "n1", Members: []api.MemberStatus{n1, n2}}, "n2"))
+		if ok == c.isRefused || c.isRefused && !strings.Contains(reason, "the only intact data") {
+			t.Errorf("%s: %v, %q", name, ok, reason)
+		}
 	}
 }
