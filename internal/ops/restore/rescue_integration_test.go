@@ -3,6 +3,7 @@
 package restore
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"pgha/internal/gate"
 	"pgha/tests/must"
 	"pgha/tests/safety"
+	"pgha/tests/wait"
 )
 
 // TestRescueReplaysRemainingWAL restores from a data directory that has nothing but pg_wal.
@@ -20,8 +22,19 @@ func TestRescueReplaysRemainingWAL(t *testing.T) {
 	execSQL(t, s.live, "INSERT INTO orders VALUES (1)")
 	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
 	execSQL(t, s.live, "INSERT INTO orders VALUES (2)")
+	execSQL(t, s.live, "ALTER SYSTEM SET archive_command = 'false'")
+	execSQL(t, s.live, "SELECT pg_reload_conf()")
+	wait.Until(t, "the archiver to fail", func() bool {
+		execSQL(t, s.live, "SELECT pg_logical_emit_message(true, 'test', ''), pg_switch_wal()")
+		return queryString(t, s.live, "SELECT (failed_count > 0)::text FROM pg_stat_archiver") == "true"
+	})
+	execSQL(t, s.live, "INSERT INTO orders VALUES (3)")
 	remains := s.mkdir(t, "remains")
 	must.Succeed(t, exec.CommandContext(ctx, "cp", "-a", filepath.Join(s.dir, "live", walDir), remains).Run())
+
+	control := filepath.Join(s.dir, "live/global/pg_control") // pgBackRest would read it
+	must.Succeed(t, os.Rename(control, control+".lost"))
+	defer func() { must.Succeed(t, os.Rename(control+".lost", control)) }()
 
 	plan := s.plan(t, target{archiveEnd: true})
 	reported := describeRepository(plan, nil)
@@ -40,7 +53,11 @@ func TestRescueReplaysRemainingWAL(t *testing.T) {
 	must.Succeed(t, err)
 	defer restored.kill()
 	rows, err := restored.queryColumn(ctx, "SELECT id::text FROM public.orders")
-	if err != nil || len(rows) != 2 {
+	if err != nil || len(rows) != 3 {
 		safety.LostCommits.Errorf(t, "the restore has the orders %v: %v", rows, err)
+	}
+	archived := describeRepository(s.plan(t, target{archiveEnd: true}), nil)
+	if lastFile := reported.OwnWAL.LSN / plan.segmentSize * plan.segmentSize; archived.LSN != lastFile {
+		t.Errorf("the archive ends at %X, and the unfinished file begins at %X", archived.LSN, lastFile)
 	}
 }

@@ -108,8 +108,23 @@ func (op operation) extendPlan(ctx context.Context, plan recoveryPlan, w Workspa
 	for i, c := range plan.candidates {
 		plan.candidates[i].walEnd = max(c.walEnd, run.LSN)
 	}
+	archiveFinishedFiles(ctx, plan, run)
 	plan.engine = walSupplier{plan.engine, run.Files, w}
 	return plan, nil
+}
+
+// archiveFinishedFiles keeps the archive free of a gap: the restored timeline repeats only the unfinished last file.
+// The rescue does not depend on it, and the full backup that follows closes any gap.
+func archiveFinishedFiles(ctx context.Context, plan recoveryPlan, run pgdata.WALRemains) {
+	finished := run.Files
+	if len(finished) > 0 && run.LSN%plan.segmentSize != 0 {
+		finished = finished[:len(finished)-1]
+	}
+	for _, file := range finished {
+		if err := plan.engine.Push(ctx, file); err != nil {
+			return
+		}
+	}
 }
 
 // walSupplier puts WAL files into each restored backup. PostgreSQL reads them where the archive ends.

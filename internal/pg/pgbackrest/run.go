@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -105,9 +106,14 @@ func (r Runner) Check(ctx context.Context) error {
 	return r.runLogged(ctx, shortTimeout, nil, "check")
 }
 
-// Push archives a WAL file. An identical file in the archive is not an error.
+// Push archives the WAL file at an absolute path. An identical file in the archive is not an error.
 func (r Runner) Push(ctx context.Context, file string) error {
-	return r.runLogged(ctx, pushTimeoutSeconds*time.Second, nil, "archive-push", file)
+	args := []string{file}
+	if _, err := ParseSegment(filepath.Base(file)); err == nil {
+		// The segment's header identifies the database, whose pg_control may be lost.
+		args = []string{"--reset-pg1-path", file}
+	}
+	return r.runLogged(ctx, pushTimeoutSeconds*time.Second, nil, "archive-push", args...)
 }
 
 // Get copies a WAL segment or history file from a repository to a path.
