@@ -86,6 +86,8 @@ type RestoreRequest struct {
 	Discard bool `json:"discard,omitempty"`
 	// Offline stops PostgreSQL before the copy, so that no commit succeeds that the restore then discards.
 	Offline bool `json:"offline,omitzero"`
+	// AllowDataLoss restores the latest state even if a newer copy is known, which the restore cannot use.
+	AllowDataLoss bool `json:"allow_data_loss,omitzero"`
 	// Asked is when the operator issued the command; zero means now. Targets such as "10 min ago" are relative to it, however
 	// long the confirmation prompt takes.
 	Asked time.Time `json:"asked,omitzero"`

@@ -49,6 +49,7 @@ func restoreCommand() *cli.Command {
 			&cli.GenericFlag{Name: "dropped-database", Value: new(countedString), Usage: "restore only the dropped database `NAME`"},
 			discardFlag,
 			&cli.BoolFlag{Name: "offline", Usage: "stop the cluster before the copy, so that it accepts no writes that are then discarded"},
+			&cli.BoolFlag{Name: allowLossFlag.Name, Usage: "restore to latest without a primary, even if a node is known to have newer commits"},
 			restoreTimeoutFlag, yesFlag, jsonFlag, dryRunFlag,
 		},
 		Action: func(c *cli.Context) error {
@@ -65,6 +66,7 @@ func restoreCommand() *cli.Command {
 				return errors.New("--database needs --table: without it, all databases would be restored")
 			case !c.Bool("beside"):
 				req := api.RestoreRequest{To: c.String("to"), Discard: c.Bool("discard"), Offline: c.Bool("offline"), Asked: time.Now()}
+				req.AllowDataLoss = c.Bool(allowLossFlag.Name)
 				return restoreCluster(c, req)
 			case c.Bool("discard"):
 				return errors.New("with --beside nothing is overwritten: leave out --discard")

@@ -31,7 +31,7 @@ func continueWithNewest(f Facts, rescues api.NextSteps) api.NextSteps {
 		return append(steps, promote(f, holder).naming(newer).giveUp(lost))
 	case hasArchive:
 		newer := DescribeNewerCopies(f.Members, archive.Name, archive.Repository.Reach())
-		return append(steps, restore(f, archive).naming(newer).giveUp(lost))
+		return append(steps, restore(f, archive, newer != "").naming(newer).giveUp(lost))
 	case !slices.ContainsFunc(f.Members, func(m api.MemberStatus) bool { return isDataNode(m) && m.Reachable }):
 		steps = append(steps, rebuild(f).giveUp(lost))
 	}
@@ -184,7 +184,7 @@ func startGeneration(f Facts, m api.MemberStatus) choice {
 
 // restore fills the data directory of m from its repository and its remaining WAL. That needs a quorum, without the nodes whose
 // data the command cannot prove to be older.
-func restore(f Facts, m api.MemberStatus) choice {
+func restore(f Facts, m api.MemberStatus, givesUpNewerCopy bool) choice {
 	if m.DataDir.State == api.DataDirUnmounted {
 		return choice{NextStep: mountDisk(m), reason: "if the disk of " + m.Name + " is lost, the backups can be restored onto an empty one"}
 	}
@@ -211,6 +211,9 @@ func restore(f Facts, m api.MemberStatus) choice {
 		return leaveMaintenance(m)
 	}
 	c := choice{NextStep: run(m.Name, "pgha restore --to latest"), reason: reason}
+	if givesUpNewerCopy {
+		c.Command += " --allow-data-loss"
+	}
 	c.StopFirst, c.Loses = names(older), loses
 	return c
 }

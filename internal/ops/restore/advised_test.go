@@ -1,9 +1,11 @@
 package restore
 
 import (
+	"strings"
 	"testing"
 
 	"pgha/api"
+	"pgha/internal/node/nextstep"
 	"pgha/tests/recoverymodel"
 )
 
@@ -15,6 +17,11 @@ func TestAdvisedRestoreIsAccepted(t *testing.T) {
 		isAsAdvised := own.Etcd.HasLeader && rescue.Reach == own.Repository.Reach()
 		if err != nil || !isAsAdvised || reports[rescue.Node].Repository.State != api.RepositoryRestorable {
 			t.Fatalf("%+v: %+v, %v", a, rescue, err)
+		}
+		rescue.newerCopies = nextstep.DescribeNewerCopies(a.State.Status(a.Node).Members, rescue.Node, rescue.Reach)
+		op := operation{Rescue: &rescue, Target: Target{ArchiveEnd: true}}
+		if err := op.checkKnownLoss(strings.HasSuffix(a.Command, " --allow-data-loss")); err != nil {
+			t.Fatalf("%+v: %v", a, err)
 		}
 	}
 }

@@ -19,7 +19,7 @@ func inPlaceCommand(req api.RestoreRequest) ops.CommandLine {
 	if req.Undo {
 		command = "pgha restore undo"
 	}
-	return command.Flag("discard", req.Discard).Flag("offline", req.Offline)
+	return command.Flag("discard", req.Discard).Flag("offline", req.Offline).Flag("allow-data-loss", req.AllowDataLoss)
 }
 
 // declare tells the runner what an in-place restore needs, and which command continues it: "10 min ago" would mean another time.

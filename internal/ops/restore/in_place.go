@@ -262,6 +262,9 @@ func assignNode(ctx context.Context, n *node.Node, o preflight, req api.RestoreR
 		}
 	}
 	o.next.setTarget(o.to)
+	if err := o.next.checkKnownLoss(req.AllowDataLoss); err != nil {
+		return o, err
+	}
 	nodeReq := PreflightRequest{To: new(o.next.Target), Discard: req.Discard}
 	last := o.lastApplied()
 	if o.undo { // needs no space, so it discards nothing
@@ -683,7 +686,7 @@ func (m *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, op ope
 		return out, nil
 	}
 	run.Report("the former data is in %s on %s; it is deleted at %s, or earlier if disk space runs low", out.Aside, op.Node, formatTime(out.Until))
-	if !op.Undo {
+	if !op.Undo && op.Rescue == nil {
 		run.Report("until then pgha restore undo goes back to it")
 	}
 	return out, nil

@@ -103,6 +103,8 @@ func (p preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 	case op.Discard:
 		kept = fmt.Sprintf("The current data is NOT kept: it is overwritten on %s. Once that has begun, "+
 			"only data in the backup repository can be recovered.", op.Node)
+	case op.Rescue != nil: // an undo may be unable to start that data
+		kept = fmt.Sprintf("The current data directory is kept on %s.", op.Node)
 	}
 	plan.Steps = []string{
 		lost,

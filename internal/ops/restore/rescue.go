@@ -63,7 +63,7 @@ type Rescue struct {
 	MustReach gate.Position `json:"must_reach,omitzero"`
 	Traces    PrimaryTraces `json:"traces,omitzero"`
 
-	newerCopies string // only for the plan
+	newerCopies string // only for the plan and its guard
 }
 
 // PrimaryTraces are the values in etcd of which at least one changes when a primary serves.
@@ -137,6 +137,15 @@ func (req request) isRescue() bool {
 	ownerHasData := slices.ContainsFunc(req.outage.Nodes,
 		func(d DataNode) bool { return d.Name == req.gateOwner && d.Data == api.DataDirPresent })
 	return req.to == target{} || !ownerHasData || slices.ContainsFunc(req.outage.Nodes, DataNode.isAbsent)
+}
+
+// checkKnownLoss refuses to restore "the latest state" if a later one is known. Any other target says itself what is given up.
+func (op operation) checkKnownLoss(isAllowed bool) error {
+	if isAllowed || !op.replaysRemainingWAL() || op.Rescue.newerCopies == "" {
+		return nil
+	}
+	return cluster.Errorf(cluster.CodeConflict, "the restore would lose commits: %s. See pgha status for a way to keep them, "+
+		"or give them up with --allow-data-loss", op.Rescue.newerCopies)
 }
 
 // needs reports whether the operation works on a data node.

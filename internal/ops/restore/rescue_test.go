@@ -179,3 +179,21 @@ func TestOnlyOwnWALIsReplayed(t *testing.T) {
 		}
 	}
 }
+
+func TestKnownLossNeedsFlag(t *testing.T) {
+	newer, latest := &Rescue{newerCopies: "WAL that n1 lacks was in the data directory of n2"}, Target{ArchiveEnd: true}
+	for name, c := range map[string]struct {
+		op                   operation
+		isAllowed, isRefused bool
+	}{
+		"a newer copy":      {op: operation{Rescue: newer, Target: latest}, isRefused: true},
+		"with the flag":     {op: operation{Rescue: newer, Target: latest}, isAllowed: true},
+		"no newer copy":     {op: operation{Rescue: &Rescue{MayBeNewer: []string{"n2"}}, Target: latest}},
+		"an earlier target": {op: operation{Rescue: newer}},
+		"no rescue":         {},
+	} {
+		if err := c.op.checkKnownLoss(c.isAllowed); (err != nil) != c.isRefused {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
