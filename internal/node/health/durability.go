@@ -125,19 +125,19 @@ func replicationDurability(o observation) api.Promise {
 			lag = max(lag, m.LagBytes)
 		}
 	}
+	mode := map[bool]string{false: "sync", true: "async"}[o.async]
 	hasRemoteCopy := slices.ContainsFunc(o.members, isRemoteReplica)
 	switch {
+	case o.leader == "" && o.isBroken(o.lastPrimary) && len(listed) == 0:
+		text := "there is no primary now, and the last commits may be only in the WAL and the backups of " + o.lastPrimary
+		return api.Promise{Mode: mode, AtRisk: true, Text: text}
 	case o.leader == "" && !o.isNew && o.restoring == nil && o.major == nil && isDataMissingEverywhere(o.members):
-		mode := map[bool]string{false: "sync", true: "async"}[o.async]
 		return api.Promise{Mode: mode, AtRisk: true, Text: "no node that answers has the data"}
 	case o.async && o.leader != "" && replicas == 0 && hasRemoteCopy:
 		return api.Promise{Mode: "async", AtRisk: true,
 			Text: "asynchronous, and no replica streams in the active site: the loss of the primary would lose the latest commits"}
 	case o.async:
 		return asyncDurability(o, lag, replicas)
-	case len(sync) == 0 && o.leader == "" && o.isBroken(o.lastPrimary):
-		text := "synchronous; there is no primary now, and the last commits may be only in the WAL and the backups of " + o.lastPrimary
-		return api.Promise{Mode: "sync", AtRisk: true, Text: text}
 	case len(sync) == 0 && len(behind) > 0:
 		text := "synchronous; there is no primary now, and acknowledged commits are missing on " + strings.Join(behind, ", ")
 		return api.Promise{Mode: "sync", AtRisk: true, Text: text}

@@ -55,6 +55,7 @@ type Facts struct {
 	NoCommits bool // the node's WAL has no commit after the fork
 	WALHole   bool // the node's pages may be ahead of its readable WAL
 	Ahead     bool // the node has replayed WAL that the primary has lost
+	Broken    bool // the node's data directory has lost a part, so it was never compared with the primary's
 	// LacksChecksums means that only the primary has data checksums. A rewind would turn them on for pages that have none.
 	LacksChecksums bool
 	// Held means that the primary has lacked rows, or may have, since the node last followed it.
@@ -168,6 +169,8 @@ func (f Facts) doubt() string {
 		return f.Node + " has commits that the primary " + f.Primary + " has lost"
 	case f.Held, f.PrimaryData.MayLackMore:
 		return f.Node + " may have the only copy of rows that are missing on the primary"
+	case f.Broken:
+		return "the WAL of " + f.Node + " may have the only copy of commits that the primary lacks, which pgha could not check"
 	case f.WALHole:
 		return "the WAL of " + f.Node + " is damaged, so a rewind cannot find all changed pages"
 	case !f.NoCommits && (f.Forced || f.Async && !f.Restored):

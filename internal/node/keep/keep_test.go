@@ -1,6 +1,7 @@
 package keep
 
 import (
+	"strings"
 	"testing"
 
 	"pgha/api"
@@ -78,6 +79,15 @@ func TestDecideByRole(t *testing.T) {
 		c.Node = "n2"
 		if got := Decide(c.Facts); got.Action != c.want {
 			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
+func TestReinitWarnsOfBrokenData(t *testing.T) {
+	for discard, want := range map[bool]Action{false: MoveAside, true: Delete} {
+		got := Decide(Facts{Occasion: Reinit, Node: "n2", Primary: "n1", Broken: true, Discard: discard})
+		if got.Action != want || !strings.Contains(got.Reason, "the WAL of n2 may have the only copy of commits") {
+			t.Errorf("discard %v: %+v", discard, got)
 		}
 	}
 }

@@ -85,7 +85,7 @@ func restartReplica(f Facts, m api.MemberStatus) api.NextSteps {
 		return api.NextSteps{run(f.commandNode(), "pgha resume")}
 	case needsCopy:
 		if m.DataDir.State == api.DataDirBroken {
-			reinit.Text = "move that directory aside, and copy the primary: " + reinit.Command
+			reinit.Text = "let pgha keep that directory, and copy the primary: " + reinit.Command
 		}
 		return unlessLastIntactCopy(f, m, reinit)
 	case m.Data.IsDamaged():

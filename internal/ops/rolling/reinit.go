@@ -190,7 +190,11 @@ func copyPrimary(ctx context.Context, n *node.Node, op *ops.Run, checked string,
 	if err != nil {
 		return api.ReinitResult{}, err
 	}
-	if r.Aside != "" {
+	switch doubt := askToReplace(from.Observation, n.World().Data[from.Leader], req).Reason; {
+	case r.Aside == "":
+	case doubt != "":
+		op.Report("keep the old data in %s on %s, because %s: see pgha help kept-data", r.Aside, req.Node, doubt)
+	default:
 		op.Report("remove the old data when you are sure: rm -r %s on %s", r.Aside, req.Node)
 	}
 	return r, nil

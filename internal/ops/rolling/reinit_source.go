@@ -17,6 +17,7 @@ func askToReplace(o switchover.Observation, primary api.DataState, req api.Reini
 	m, _ := o.Member(req.Node)
 	return keep.Decide(keep.Facts{
 		Occasion: keep.Reinit, Node: req.Node, Primary: o.Leader, PrimaryData: primary, Discard: req.Discard, Ahead: m.Ahead,
+		Broken: m.DataDir.State == api.DataDirBroken,
 	})
 }
 
