@@ -173,6 +173,10 @@ func TestCheckLinearizable(t *testing.T) {
 		return Op{Client: client, Kind: kind, Key: 1, Old: old, Value: value,
 			Swapped: swapped, Invoke: invoke * ms, Return: ret * ms, Outcome: o}
 	}
+	var stalled []Op
+	for i := range 100 {
+		stalled = append(stalled, op("a", Write, time.Duration(i), time.Duration(i+1), 0, i+1, false, Unknown))
+	}
 	for name, c := range map[string]struct {
 		ops     []Op
 		wantErr string
@@ -204,6 +208,9 @@ func TestCheckLinearizable(t *testing.T) {
 		"unknown swap":              {ops: []r{op("a", CAS, 0, 1, 0, 5, false, Unknown), op("b", Read, 2, 3, 0, 5, false, Acknowledged)}},
 		"unknown swap of another": {ops: []r{op("a", CAS, 0, 1, 7, 5, false, Unknown), op("b", Read, 2, 3, 0, 5, false, Acknowledged)},
 			wantErr: "not linearizable"},
+		"swap in vain after an unseen write": {ops: []r{op("a", Write, 0, 1, 0, 5, false, Unknown),
+			op("b", CAS, 2, 3, 0, 6, false, Acknowledged)}},
+		"a long stall":             {ops: append(stalled, op("b", Read, 200, 201, 0, 0, false, Acknowledged))},
 		"failed read says nothing": {ops: []r{op("a", Read, 0, 1, 0, 9, false, Unknown)}},
 		"keys apart": {ops: []r{op("a", Write, 0, 1, 0, 5, false, Acknowledged),
 			{Client: "b", Kind: Read, Key: 2, Invoke: 2 * ms, Return: 3 * ms, Outcome: Acknowledged}}},

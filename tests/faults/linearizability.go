@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -51,6 +52,30 @@ var errNotLinearizable = errors.New("not linearizable")
 // its return. Registers start at 0. An operation with an unknown outcome may take effect at any time after its call, or never.
 // Exceeding timeout is also an error.
 func CheckLinearizable(ops []Op, timeout time.Duration) error {
+	// Each unknown outcome can double the search, and a long stall leaves dozens. Most of these operations never take effect.
+	if searchOrder(withoutUnseenWrites(ops), timeout) == nil {
+		return nil
+	}
+	return searchOrder(ops, timeout)
+}
+
+// withoutUnseenWrites drops the operations with an unknown outcome whose value no client has read or expected. An order of the rest
+// is also one of all, with the dropped operations at its end.
+func withoutUnseenWrites(ops []Op) []Op {
+	type content struct{ key, value int }
+	seen := map[content]bool{}
+	for _, op := range ops {
+		if op.Kind == Read {
+			seen[content{op.Key, op.Value}] = true
+		}
+		if op.Swapped {
+			seen[content{op.Key, op.Old}] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(ops), func(op Op) bool { return op.Outcome == Unknown && !seen[content{op.Key, op.Value}] })
+}
+
+func searchOrder(ops []Op, timeout time.Duration) error {
 	var history []porcupine.Operation
 	clients := map[string]int{}
 	for _, op := range ops {
