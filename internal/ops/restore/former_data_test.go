@@ -151,7 +151,7 @@ func writeMinimalData(t *testing.T, dir string) {
 	for _, name := range []string{"base/5/PG_VERSION", "global/pg_filenode.map", "pg_xact/0000", "pg_multixact/offsets/0000",
 		"pg_multixact/members/0000", "pg_wal/000000010000000000000001"} {
 		must.Succeed(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
-		must.Succeed(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+		must.Succeed(t, os.WriteFile(filepath.Join(dir, name), []byte("content"), 0o600))
 	}
 	must.Succeed(t, os.WriteFile(filepath.Join(dir, "global", "pg_control"), control, 0o600))
 	must.Succeed(t, os.WriteFile(filepath.Join(dir, "PG_VERSION"), []byte("15\n"), 0o600))

@@ -60,6 +60,14 @@ func TestInspectionFindsLackingPart(t *testing.T) {
 	}
 }
 
+func TestEmptyWALFilesAreLost(t *testing.T) {
+	dir := newCompleteDataDir(t)
+	must.Succeed(t, os.Truncate(filepath.Join(dir, "pg_wal/000000010000000000000001"), 0))
+	if info, err := InspectDataDir(dir); err != nil || info.Lacks != PartWAL {
+		t.Errorf("%+v, %v", info, err)
+	}
+}
+
 func TestUnfinishedDataIsNotBroken(t *testing.T) {
 	dir := newCompleteDataDir(t)
 	must.Succeed(t, MarkUnfinished(dir, OperationRestore))
