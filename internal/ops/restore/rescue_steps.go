@@ -148,7 +148,7 @@ func (p preflight) describeRescue() string {
 	text := fmt.Sprintf("%s %s restores from the repository, whose WAL was archived until %s. %s",
 		premise, op.Node, formatTime(p.nodeResult.Until), lost)
 	if newer := op.Rescue.MayBeNewer; len(newer) > 0 {
-		text += fmt.Sprintf(" %s may hold newer commits: a node that returns with such data moves it aside, and copies the restored data.",
+		text += fmt.Sprintf(" %s may hold newer commits: pgha keeps such data in a directory beside the restored data.",
 			api.AndList(newer))
 	}
 	if op.Rescue.newerCopies != "" {
