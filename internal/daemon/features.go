@@ -69,7 +69,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		workload.Feature(n, d.watcher),
 		switchover.Feature(n, d.runner, isPrimary),
 		restart.Feature(n, d.programs, d.restartPostgres),
-		rolling.Feature(n, d.programs, d.runner, d.primaryTimeline, d.backups.ListRepository),
+		rolling.Feature(n, d.programs, postgresUser, d.runner, d.primaryTimeline, d.backups.ListRepository),
 		database.Feature(n, restore.CreatePoint),
 		ldap.Feature(n, d.owners.Postgres, events.Kernel),
 		extension.Feature(n, d.programs, d.runner),

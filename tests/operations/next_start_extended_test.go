@@ -29,6 +29,7 @@ func TestNextStart(t *testing.T) {
 		run  func(*testing.T)
 	}{
 		{"modes and owners", m.testAccess},
+		{"unreadable table", m.testUnreadableTable},
 		{"configuration", m.testConfiguration},
 		{"dropped database", m.testDroppedDatabase},
 		{"timeline history", m.testHistory},
@@ -186,6 +187,17 @@ func (m *mistakes) testHistory(t *testing.T) {
 	m.shell(t, m.primary, remedy)
 	m.copyPrimary(t)
 	m.switchOver(t)
+}
+
+func (m *mistakes) testUnreadableTable(t *testing.T) {
+	file := "$data/" + m.Query(t, m.primary, "SELECT pg_relation_filepath('kept')", "-d", "app")
+	m.Query(t, m.primary, "CHECKPOINT")
+	m.shell(t, m.primary, "chown root "+file+"; chmod 000 "+file)
+	discard := []string{"reinit", "--yes", "--discard", m.replica}
+	m.MustFail(t, m.replica, discard, "the user postgres cannot read", "chown postgres and chmod u+rwX")
+	m.CheckData(t, safety.LostCommits, m.replica, "TABLE kept", "7", "--node", m.replica, "-d", "app")
+	m.shell(t, m.primary, "chown postgres "+file+"; chmod u+rwX "+file)
+	m.MustRun(t, m.replica, discard...)
 }
 
 func (m *mistakes) awaitDataDir(t *testing.T, want api.DataDir) {

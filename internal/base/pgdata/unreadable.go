@@ -58,7 +58,7 @@ func UnreadableError(paths []string) error {
 		names += fmt.Sprintf(" and %d more", len(paths)-1)
 	}
 	return fmt.Errorf("the user postgres cannot read %s, so no node can be rewound or copied from this one: "+
-		"move such files out of the data directory, or fix their owner and mode", names)
+		"run chown postgres and chmod u+rwX on each; move a file away only if you have put it there", names)
 }
 
 // walk ignores errors: files come and go while PostgreSQL runs.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"pgha/api"
+	"pgha/internal/base/pgdata"
 	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
@@ -13,7 +14,9 @@ import (
 )
 
 // Feature declares the work on one node at a time. local is nil on a witness. primaryTimeline returns 0 unless this node is the primary.
-func Feature(n *node.Node, local *programs.Manager, runner *ops.Runner, primaryTimeline func() int, backups ListBackups) ops.Feature {
+func Feature(
+	n *node.Node, local *programs.Manager, user pgdata.Reader, runner *ops.Runner, primaryTimeline func() int, backups ListBackups,
+) ops.Feature {
 	repair := repairer{listBackups: backups}
 	reinitSpec := ops.Implement(api.OpReinit, stopsPostgres, planReinit, reinit)
 	repairSpec := ops.Implement(api.OpRecoverData, stopsPostgres, repair.plan, repair.run)
@@ -41,6 +44,9 @@ func Feature(n *node.Node, local *programs.Manager, runner *ops.Runner, primaryT
 			})
 			clearMapTask.Register(n, func(ctx context.Context, in clearMapRequest) (none node.None, err error) {
 				return none, datacheck.ClearMap(ctx, n.Config.Postgres.DataDir, in.File, in.Checksums)
+			})
+			unreadableTask.Register(n, func(context.Context, node.None) ([]string, error) {
+				return user.Unreadable(n.Config.Postgres.DataDir, true), nil
 			})
 			DiscardTask.Register(n, func(ctx context.Context, in DiscardRequest) (none node.None, err error) {
 				return none, local.Discard(ctx, in.Primary)

@@ -2,8 +2,10 @@ package rolling
 
 import (
 	"context"
+	"fmt"
 
 	"pgha/api"
+	"pgha/internal/base/pgdata"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/keep"
@@ -32,6 +34,9 @@ func decideVerifiable(o switchover.Observation, req api.ReinitRequest) error {
 
 // verifySource reads the primary's data before a replica's is deleted.
 func verifySource(ctx context.Context, n *node.Node, op *ops.Run, from switchover.Observation, req api.ReinitRequest) error {
+	if err := requireReadable(ctx, n, from.Leader, req.Node); err != nil {
+		return err
+	}
 	report, err := integrity.Verify(ctx, n, op, integrity.Options{PrimaryOnly: true})
 	if replica, _ := from.Member(req.Node); err != nil && replica.Streaming && ctx.Err() == nil {
 		// The replica is replaced because it is broken, so it must not be needed.
@@ -48,6 +53,22 @@ func verifySource(ctx context.Context, n *node.Node, op *ops.Run, from switchove
 		}
 	}
 	return primaryChangedError(from.Leader)
+}
+
+// requireReadable keeps a replica's data unless PostgreSQL can read every file of the primary.
+func requireReadable(ctx context.Context, n *node.Node, primary, replica string) error {
+	member, err := n.Member(primary)
+	if err != nil {
+		return err
+	}
+	paths, err := unreadableTask.RunOn(ctx, n, member, node.None{})
+	if err != nil {
+		return fmt.Errorf("the data of %s is kept, because pgha could not check the files of %s: %w", replica, primary, err)
+	}
+	if problem := pgdata.UnreadableError(paths); problem != nil {
+		return cluster.Errorf(cluster.CodeConflict, "the data of %s is kept, because on %s %v", replica, primary, problem)
+	}
+	return nil
 }
 
 func primaryChangedError(verified string) error {

@@ -16,6 +16,8 @@ var (
 	SetAsideTask = node.Task[SetAsideRequest, SetAsideResult]{Name: "set-data-aside"}
 	// DiscardTask is like SetAsideTask but deletes the data. It is used when Patroni, which normally does this, is unreachable.
 	DiscardTask = node.Task[DiscardRequest, node.None]{Name: "discard-data"}
+	// unreadableTask lists the files that a copy of this node would fail on. A verification misses them, because it reads as root.
+	unreadableTask = node.Task[node.None, []string]{Name: "find-unreadable-files"}
 )
 
 // UpgradedPackages lists package changes in the form "postgresql-15 15.14-0+deb12u1 -> 15.15-0+deb12u1".
