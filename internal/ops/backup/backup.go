@@ -36,14 +36,16 @@ type Manager struct {
 
 	tablespaces tablespaceLog
 
-	startedAt    time.Time // daemon start
-	readiness    repoReadiness
-	room         repoRoom
-	prepareMu    sync.Mutex // held while creating a node-local repository
-	probeMu      sync.Mutex // held while a repository is tested
-	deleteMu     sync.Mutex // held while backups are chosen for deletion and deleted
-	installing   atomic.Bool
-	blockedUntil atomic.Int64 // archiving is blocked until this long after startedAt; see UnblockShutdown
+	startedAt time.Time // daemon start
+	readiness repoReadiness
+	room      repoRoom
+	prepareMu sync.Mutex // held while creating a node-local repository
+	probeMu   sync.Mutex // held while a repository is tested
+	deleteMu  sync.Mutex // held while backups are chosen for deletion and deleted
+	// reclaimHasFailed limits a lasting failure to one event. deleteMu guards it.
+	reclaimHasFailed bool
+	installing       atomic.Bool
+	blockedUntil     atomic.Int64 // archiving is blocked until this long after startedAt; see UnblockShutdown
 }
 
 // New returns a Manager. It starts no background work.

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
@@ -168,15 +169,21 @@ func TestDamagedEvidenceDelaysExpiry(t *testing.T) {
 func TestUnmeasuredWALKeepsBackups(t *testing.T) {
 	engine := &fakeEngine{backups: parseBackups("F1 F2 F3")}
 	n, m := newNode(t, cluster.RoleData, engine, gb)
-	n.Paths.Lib = t.TempDir()
+	var log strings.Builder
+	n.Paths.Lib, n.Log = t.TempDir(), slog.New(slog.NewTextHandler(&log, nil))
 	must.Succeed(t, os.WriteFile(n.Paths.Backup(), nil, 0o600)) // no path below it can be read
 	reclaim := func() bool {
 		return m.reclaimSpace(t.Context(), func() deletionFacts { return deletionFacts{shortfall: 1} })
 	}
 	_, err := m.takeBackup(t.Context(), Request{Full: true})
 	checkError(t, "a backup that lacks room", err, "could not check whether they are still needed: measure the archived WAL")
-	if reclaim() || len(engine.backups) != 3 {
-		t.Errorf("the backups are %+v", engine.backups)
+	for range 2 {
+		if reclaim() || len(engine.backups) != 3 {
+			t.Errorf("the backups are %+v", engine.backups)
+		}
+	}
+	if strings.Count(log.String(), "pgha cannot free it: older backups are kept, because pgha could not check") != 1 {
+		t.Errorf("the events are:\n%s", &log)
 	}
 	must.Succeed(t, os.Remove(n.Paths.Backup()))
 	if !reclaim() {

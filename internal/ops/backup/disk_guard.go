@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"time"
@@ -96,7 +97,8 @@ func (m *Manager) guardDisks(ctx context.Context, g *diskGuard, v storedSettings
 	f := m.observeDisks(g, v, ownsGate())
 	level := f.repoDisk.Level()
 	g.listedLevel = min(g.listedLevel, level)
-	isLastChance := !v.Paused && decideDeletion(f).discardWAL
+	// Without a recent state no backup is deleted. If the quorum then returns, WAL must not be discarded in their place.
+	isLastChance := !v.Paused && decideDeletion(f).discardWAL && requireRecentState(m.n.World()) == nil
 	if level != diskuse.Roomy && (isLastChance || level > g.listedLevel || time.Since(g.listedAt) >= rescanInterval) {
 		if m.reclaimSpace(ctx, func() deletionFacts { return m.observeDisks(g, v, ownsGate()) }) {
 			return
@@ -108,7 +110,7 @@ func (m *Manager) guardDisks(ctx context.Context, g *diskGuard, v storedSettings
 	case d.giveUp != nil:
 		m.n.GiveUp(ctx, *d.giveUp)
 	case !ownsGate():
-	case d.discardWAL && !v.Paused && !isLastChance: // scratch work has just ended, so the backups are considered first
+	case d.discardWAL && !v.Paused && !isLastChance: // the backups have not been considered yet
 	case d.discardWAL && !v.Paused:
 		g.resumeAt = time.Now().Add(roomDelay)
 		m.pauseArchiving(ctx, v, rev, f)
@@ -155,25 +157,29 @@ func (m *Manager) reclaimSpace(ctx context.Context, observe func() deletionFacts
 	}
 	m.deleteMu.Lock()
 	defer m.deleteMu.Unlock()
+	hasReclaimed, err := m.tryReclaiming(ctx, engine, repo, observe)
+	if err != nil && !m.reclaimHasFailed {
+		m.n.Event(api.EventFault, m.n.Config.Name, api.ActorPgha, "the disk is nearly full, and pgha cannot free it: %v", err)
+	}
+	m.reclaimHasFailed = err != nil
+	return hasReclaimed
+}
+
+func (m *Manager) tryReclaiming(ctx context.Context, engine Engine, repo int, observe func() deletionFacts) (bool, error) {
 	info, err := readRepoInfo(ctx, engine, repo)
 	if err != nil {
-		m.n.Log.Warn("the disk is nearly full, and its backups cannot be listed", "err", err)
-		return false
+		return false, uncheckedError(fmt.Errorf("list them: %w", err))
 	}
 	walBefore, err := m.measureWAL(info.Backups)
 	if err != nil {
-		m.n.Log.Warn("the disk is nearly full, and its oldest backup was not deleted", "err", err)
-		return false
+		return false, err
 	}
 	d, remaining, err := m.applyDeletion(ctx, engine, info.Backups, func() deletionFacts {
 		f := observe()
 		f.walBefore = walBefore
 		return f
 	})
-	if err != nil {
-		m.n.Log.Warn("the disk is nearly full, and its oldest backup was not deleted", "err", err)
-	}
-	return len(remaining) < len(info.Backups) || d.giveUp != nil
+	return len(remaining) < len(info.Backups) || d.giveUp != nil, err
 }
 
 // pauseArchiving suspends archiving. The unarchived WAL is lost.
