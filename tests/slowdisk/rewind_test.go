@@ -1,0 +1,48 @@
+//go:build full && extended
+
+package slowdisk
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/pg/pgwork"
+	"pgha/tests/clustertest"
+	"pgha/tests/lab"
+	"pgha/tests/safety"
+	"pgha/tests/testbed"
+)
+
+// The new primary has lost a write to pg_xact. Only a checkpoint confirms that, and this one takes longer than any time limit.
+func TestRewindAwaitsSlowCheckpoint(t *testing.T) {
+	const (
+		megabytes = 90
+		// A byte of pg_xact has four transactions. Later ones move its page out of use.
+		skipTransactions = "DO $$ BEGIN FOR i IN 1..%d LOOP SET LOCAL synchronous_commit = off; PERFORM txid_current(); COMMIT; END LOOP; END $$"
+	)
+	c := newCluster(t, "--profile", "wide")
+	c.Query(t, "n1", "CREATE TABLE orders (id int) WITH (autovacuum_enabled = off)")
+	loadPages(t, c, megabytes)
+	c.Query(t, "n1", fmt.Sprintf(skipTransactions, 8))
+	offset := c.Query(t, "n1", "WITH added AS (INSERT INTO orders VALUES (1)) SELECT txid_current() / 4")
+	c.Query(t, "n1", fmt.Sprintf(skipTransactions, 70000))
+	c.RelationFile(t, "n2", "pg_class") // both nodes write a checkpoint
+	file := clustertest.DataDir + "/pg_xact/0000"
+	runShell(t, c, "n2", "dd if=/dev/zero of="+file+" bs=1 seek="+offset+" count=1 conv=notrunc,fsync status=none")
+
+	clustertest.Must(t, c.PowerOff("n1"))
+	c.AwaitStatus(t, "n2", "a failover", func(s api.Status) bool { return s.Leader == "n2" && s.Health == api.Degraded })
+	c.Query(t, "n2", "CHECKPOINT")
+	c.Query(t, "n2", testbed.DirtyPages(megabytes))
+	limit(c, lab.DiskLimits{IOPS: 50}, "n2")
+	clustertest.Must(t, c.PowerOn(t.Context(), "n1"))
+	awaitWork(t, c, "n2", pgwork.Checkpoint, 150*time.Second)
+	limit(c, lab.DiskLimits{}, "n2")
+	c.AwaitStatus(t, "n2", "the damage", func(s api.Status) bool { return strings.Contains(fmt.Sprint(s.Conditions), "pg_xact") })
+	if runShell(t, c, "n1", "od -An -tx1 -N1 -j"+offset+" "+file) == "00" {
+		safety.LostCommits.Fatalf(t, "the former primary has lost the commit too:\n%s", c.MustRun(t, "n2", "events"))
+	}
+}
