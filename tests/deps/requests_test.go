@@ -37,10 +37,11 @@ type guard struct {
 
 // guards has an entry for each addition that the released version rejects. The test prints the key.
 var guards = map[string]guard{
-	"route GET /v1/replay":       {"assets/launcher/pgha_replay.py", "NOT_FOUND"},
-	"task find-database-copies":  {"integrity.continueOn", "isOlderVersion"},
-	"task find-unreadable-files": {"rolling.decideVerifiable", "Version"},
-	"task list-timelines":        {"integrity.findFork", "isOlderVersion"},
+	"operation restore .allow_data_loss": {"main.restoreCommand", "allowLossFlag"},
+	"route GET /v1/replay":               {"assets/launcher/pgha_replay.py", "NOT_FOUND"},
+	"task find-database-copies":          {"integrity.continueOn", "isOlderVersion"},
+	"task find-unreadable-files":         {"rolling.decideVerifiable", "Version"},
+	"task list-timelines":                {"integrity.findFork", "isOlderVersion"},
 }
 
 func TestReleaseAcceptsRequests(t *testing.T) {
