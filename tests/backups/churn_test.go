@@ -96,15 +96,20 @@ func (r *testRig) readChurnedRows(t *testing.T, host string, flags ...string) st
 	return rows
 }
 
+func (r *testRig) awaitReplay(t *testing.T, primary, replica string) {
+	t.Helper()
+	position := r.Query(t, primary, "SELECT pg_current_wal_flush_lsn()")
+	clustertest.AwaitTrue(t, "the replay", func() bool {
+		return r.Query(t, replica, "SELECT pg_last_wal_replay_lsn() >= '"+position+"'", "--node", replica) == "t"
+	})
+}
+
 // requireEqualNodes reads the replica first, because a read on the primary can send it page images that hide a fault.
 func (r *testRig) requireEqualNodes(t *testing.T) {
 	t.Helper()
 	primary := r.AwaitHealthy(t).Leader
 	replica := clustertest.OtherDataNode(primary)
-	position := r.Query(t, primary, "SELECT pg_current_wal_flush_lsn()")
-	clustertest.AwaitTrue(t, "the replay", func() bool {
-		return r.Query(t, replica, "SELECT pg_last_wal_replay_lsn() >= '"+position+"'", "--node", replica) == "t"
-	})
+	r.awaitReplay(t, primary, replica)
 	got := r.readChurnedRows(t, replica, "--node", replica)
 	if diff := cmp.Diff(r.readChurnedRows(t, primary), got); diff != "" {
 		safety.LostCommits.Fatalf(t, "the rows differ (-primary +replica):\n%s", diff)
