@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"pgha/api"
-	"pgha/internal/pg/pgwork"
 	"pgha/tests/clustertest"
 	"pgha/tests/lab"
 	"pgha/tests/safety"
@@ -22,6 +20,7 @@ func TestRewindAwaitsSlowCheckpoint(t *testing.T) {
 		megabytes = 90
 		// A byte of pg_xact has four transactions. Later ones move its page out of use.
 		skipTransactions = "DO $$ BEGIN FOR i IN 1..%d LOOP SET LOCAL synchronous_commit = off; PERFORM txid_current(); COMMIT; END LOOP; END $$"
+		longCheckpoints  = "SELECT count(*) FROM pg_stat_activity WHERE query = 'CHECKPOINT' AND now() - query_start > '130 s'"
 	)
 	c := newCluster(t, "--profile", "wide")
 	c.Query(t, "n1", "CREATE TABLE orders (id int) WITH (autovacuum_enabled = off)")
@@ -37,9 +36,9 @@ func TestRewindAwaitsSlowCheckpoint(t *testing.T) {
 	c.AwaitStatus(t, "n2", "a failover", func(s api.Status) bool { return s.Leader == "n2" && s.Health == api.Degraded })
 	c.Query(t, "n2", "CHECKPOINT")
 	c.Query(t, "n2", testbed.DirtyPages(megabytes))
-	limit(c, lab.DiskLimits{IOPS: 50}, "n2")
+	limit(c, lab.DiskLimits{IOPS: 40}, "n2")
 	clustertest.Must(t, c.PowerOn(t.Context(), "n1"))
-	awaitWork(t, c, "n2", pgwork.Checkpoint, 150*time.Second)
+	clustertest.AwaitTrue(t, "a long checkpoint", func() bool { return c.Query(t, "n2", longCheckpoints) != "0" })
 	limit(c, lab.DiskLimits{}, "n2")
 	c.AwaitStatus(t, "n2", "the damage", func(s api.Status) bool { return strings.Contains(fmt.Sprint(s.Conditions), "pg_xact") })
 	if runShell(t, c, "n1", "od -An -tx1 -N1 -j"+offset+" "+file) == "00" {
