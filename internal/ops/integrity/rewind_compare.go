@@ -88,7 +88,7 @@ func (c forkComparison) run(ctx context.Context) forkResult {
 		c.n.Log.Warn("cannot compare the files with those of the primary", "err", result.failure)
 	} else {
 		took := time.Since(started).Round(time.Millisecond)
-		c.n.Log.Info("compared the files with those of the primary", "damaged", len(result.losses), "took", took)
+		c.n.Log.Info("compared the files with those of the primary", "damaged", len(result.losses), "took", took.String())
 	}
 	return result
 }
