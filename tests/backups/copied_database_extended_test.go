@@ -93,15 +93,10 @@ func (r *testRig) copyDuringRewind(t *testing.T, primary, replica string) {
 }
 
 func (r *testRig) copyBeforeCrash(t *testing.T, primary, replica string) {
-	// No restartpoint may follow the copy. An idle checkpointer has no lock that the replay needs.
-	pid := ""
-	clustertest.AwaitTrue(t, "an idle checkpointer", func() bool {
-		pid = r.Query(t, replica, "SELECT pid FROM pg_stat_activity WHERE wait_event = 'CheckpointerMain'", "--node", replica)
-		return pid != ""
-	})
-	_, err := r.Host(replica).Run(t.Context(), "sh", "-c", "kill -STOP "+pid)
-	clustertest.Must(t, err)
+	// The restartpoint never completes. It opens this file early, while it has no lock that the replay needs.
+	breakpoint := r.holdAt(t, replica, opens("checkpointer", "/replorigin_checkpoint"))
 	r.runScript(t, primary, copyAndEmptyModel())
+	clustertest.AwaitTrue(t, "the restartpoint to begin", breakpoint.Reached)
 	r.awaitReplay(t, primary, replica)
 	clustertest.Must(t, r.Host(replica).Sync())
 	clustertest.Must(t, r.PowerOff(primary, replica))

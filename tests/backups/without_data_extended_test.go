@@ -28,7 +28,7 @@ func TestRestoreWithoutData(t *testing.T) {
 	r.MustRun(t, "n1", "config", "set", "--yes", "strict=on")
 	r.MustRun(t, "n1", "backup", "on", "--yes", "--at", clustertest.DistantBackupTime())
 	r.Query(t, "n1", "CREATE TABLE survivors (name text)")
-	for _, step := range []func(*testing.T){r.loseBothDataDirs, r.losePrimaryAndData, r.giveUpNewerCopy, r.loseAllHosts} {
+	for _, step := range []func(*testing.T){r.loseBothDataDirs, r.losePrimaryAndData, r.loseAllHosts} {
 		step(t)
 	}
 }
@@ -101,37 +101,6 @@ func (r testRig) losePrimaryAndData(t *testing.T) {
 	}
 }
 
-// giveUpNewerCopy restores while the node is off whose broken data directory was seen to have the last commit.
-func (r testRig) giveUpNewerCopy(t *testing.T) {
-	primary := r.AwaitHealthy(t).Leader
-	other := clustertest.OtherDataNode(primary)
-	r.MustRun(t, primary, "backup", "point", "intact")
-	r.stopArchiver(t, primary)
-	r.Query(t, primary, "INSERT INTO survivors VALUES ('given up')")
-	clustertest.Must(t, r.PowerOff("n1", "n2"))
-	r.bootWithout(t, other, clustertest.DataDir)
-	r.bootWithout(t, primary, clustertest.DataDir+"/base")
-	awaitStep := func(node, command string) {
-		r.AwaitStatus(t, other, command+" on "+node, func(s api.Status) bool {
-			return slices.ContainsFunc(s.Next, func(step api.NextStep) bool { return step.Node == node && step.Command == command })
-		})
-	}
-	awaitStep(primary, "pgha restore --to latest")
-	clustertest.Must(t, r.PowerOff(primary))
-	awaitStep(other, "pgha restore --to latest --allow-data-loss")
-	r.MustFail(t, other, []string{"restore", "--yes", "--to", "latest"}, "the data directory of "+primary, "--allow-data-loss")
-	r.MustRun(t, other, "restore", "--yes", "--to", "latest", "--allow-data-loss")
-
-	clustertest.Must(t, r.PowerOn(timeoutCtx(t, waitTimeout), primary))
-	awaitStep(other, "pgha reinit "+primary)
-	output, err := r.Host(other).Command(timeoutCtx(t, waitTimeout), bin, "reinit", "--yes", primary).CombinedOutput()
-	if err != nil || !strings.Contains(string(output), "may have the only copy of commits") {
-		t.Errorf("reinit does not say to keep the data: %v\n%s", err, output)
-	}
-	r.AwaitHealthy(t)
-	r.CheckData(t, safety.WrongRestoredData, primary, listRows, "a b", "--node", primary)
-}
-
 func (r testRig) stopArchiver(t *testing.T, host string) {
 	t.Helper()
 	pid := r.Query(t, host, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'archiver'")
@@ -171,4 +140,41 @@ func (r testRig) loseAllHosts(t *testing.T) {
 	r.archiveRow(t, "m1", "d")
 	r.MustRun(t, "m1", "restore", "--yes", "--to", "latest", "--beside")
 	r.CheckData(t, safety.WrongRestoredData, "m1", listRows, "a b c d", "--beside")
+}
+
+// TestRestoreGivesUpNewerCopy restores while the node is off whose broken data directory was seen to have the last commit.
+func TestRestoreGivesUpNewerCopy(t *testing.T) {
+	r := testRig{Cluster: clustertest.New(t, bin, "--profile", "wide")}
+	primary := r.AwaitHealthy(t).Leader
+	other := clustertest.OtherDataNode(primary)
+	r.MustRun(t, primary, "backup", "on", "--yes", "--at", clustertest.DistantBackupTime())
+	r.AwaitRestorable(t, primary)
+	r.Query(t, primary, "CREATE TABLE survivors (name text)")
+	_, err := r.backUp(t, true) // on each node
+	clustertest.Must(t, err)
+	r.archiveRow(t, primary, "a")
+	r.stopArchiver(t, primary)
+	r.Query(t, primary, "INSERT INTO survivors VALUES ('given up')")
+	clustertest.Must(t, r.PowerOff("n1", "n2"))
+	r.bootWithout(t, other, clustertest.DataDir)
+	r.bootWithout(t, primary, clustertest.DataDir+"/base")
+	awaitStep := func(node, command string) {
+		r.AwaitStatus(t, other, command+" on "+node, func(s api.Status) bool {
+			return slices.ContainsFunc(s.Next, func(step api.NextStep) bool { return step.Node == node && step.Command == command })
+		})
+	}
+	awaitStep(primary, "pgha restore --to latest")
+	clustertest.Must(t, r.PowerOff(primary))
+	awaitStep(other, "pgha restore --to latest --allow-data-loss")
+	r.MustFail(t, other, []string{"restore", "--yes", "--to", "latest"}, "the data directory of "+primary, "--allow-data-loss")
+	r.MustRun(t, other, "restore", "--yes", "--to", "latest", "--allow-data-loss")
+
+	clustertest.Must(t, r.PowerOn(timeoutCtx(t, waitTimeout), primary))
+	awaitStep(other, "pgha reinit "+primary)
+	output, err := r.Host(other).Command(timeoutCtx(t, waitTimeout), bin, "reinit", "--yes", primary).CombinedOutput()
+	if err != nil || !strings.Contains(string(output), "may have the only copy of commits") {
+		t.Errorf("reinit does not say to keep the data: %v\n%s", err, output)
+	}
+	r.AwaitHealthy(t)
+	r.CheckData(t, safety.WrongRestoredData, primary, listRows, "a", "--node", primary)
 }

@@ -36,7 +36,7 @@ func TestRewindAwaitsSlowCheckpoint(t *testing.T) {
 	c.AwaitStatus(t, "n2", "a failover", func(s api.Status) bool { return s.Leader == "n2" && s.Health == api.Degraded })
 	c.Query(t, "n2", "CHECKPOINT")
 	c.Query(t, "n2", testbed.DirtyPages(megabytes))
-	limit(c, lab.DiskLimits{IOPS: 40}, "n2")
+	limit(c, lab.DiskLimits{IOPS: 25}, "n2")
 	clustertest.Must(t, c.PowerOn(t.Context(), "n1"))
 	clustertest.AwaitTrue(t, "a long checkpoint", func() bool { return c.Query(t, "n2", longCheckpoints) != "0" })
 	limit(c, lab.DiskLimits{}, "n2")

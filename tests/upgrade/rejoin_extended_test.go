@@ -16,12 +16,12 @@ func TestRejoinUnderReleasedPrimary(t *testing.T) {
 	u := newReleasedCluster(t, latestRelease, clustertest.TolerantProfile)
 	former := u.AwaitHealthy(t).Leader
 	promoted := clustertest.OtherDataNode(former)
-	u.install(t, former, bin) // it runs after the next start
-	clustertest.Must(t, u.Host(former).Sync())
 	clustertest.Must(t, u.PowerOff(former))
 	u.AwaitStatus(t, promoted, "a failover", func(s api.Status) bool { return s.Leader == promoted && s.Health == api.Degraded })
 	u.Query(t, promoted, "CREATE TABLE later AS SELECT 7 AS id")
-	clustertest.Must(t, u.PowerOn(t.Context(), former))
+	clustertest.Must(t, u.Host(former).PowerOn(t.Context()))
+	u.install(t, former, bin)
+	clustertest.Must(t, u.Run(t.Context(), former))
 	u.AwaitStatus(t, promoted, "the rejoin", func(s api.Status) bool { return s.Survives })
 	u.CheckData(t, safety.LostCommits, former, "TABLE later", "7", "--node", former)
 	if events := u.MustRun(t, former, "events"); !strings.Contains(events, "older pgha") {
