@@ -14,6 +14,24 @@ import (
 	"pgha/tests/testbed"
 )
 
+// newClusterWithDataDisks keeps etcd out of the queue of PostgreSQL's writes.
+func newClusterWithDataDisks(t *testing.T) *clustertest.Cluster {
+	t.Helper()
+	c, ctx := clustertest.NewEmpty(t, bin, lab.CloudDisks), clustertest.Within(t, 2*clustertest.Timeout)
+	for _, name := range []string{"n1", "n2", "witness"} {
+		var options lab.HostOptions
+		if name != "witness" {
+			options.Volumes = []lab.Volume{{Path: "/var/lib/pgha/postgres", Bytes: 8 << 30}}
+		}
+		_, err := c.Lab.AddHost(ctx, name, options)
+		clustertest.Must(t, err)
+	}
+	clustertest.Must(t, c.Bootstrap(ctx, "--profile", "wide"))
+	c.AwaitHealthy(t)
+	clustertest.Must(t, c.CreateApp(ctx, "n1"))
+	return c
+}
+
 // The new primary has lost a write to pg_xact. Only a checkpoint confirms that, and this one takes longer than any time limit.
 func TestRewindAwaitsSlowCheckpoint(t *testing.T) {
 	const (
@@ -22,7 +40,7 @@ func TestRewindAwaitsSlowCheckpoint(t *testing.T) {
 		skipTransactions = "DO $$ BEGIN FOR i IN 1..%d LOOP SET LOCAL synchronous_commit = off; PERFORM txid_current(); COMMIT; END LOOP; END $$"
 		longCheckpoints  = "SELECT count(*) FROM pg_stat_activity WHERE query = 'CHECKPOINT' AND now() - query_start > '130 s'"
 	)
-	c := newCluster(t, "--profile", "wide")
+	c := newClusterWithDataDisks(t)
 	c.Query(t, "n1", "CREATE TABLE orders (id int) WITH (autovacuum_enabled = off)")
 	loadPages(t, c, megabytes)
 	c.Query(t, "n1", fmt.Sprintf(skipTransactions, 8))
@@ -36,7 +54,7 @@ func TestRewindAwaitsSlowCheckpoint(t *testing.T) {
 	c.AwaitStatus(t, "n2", "a failover", func(s api.Status) bool { return s.Leader == "n2" && s.Health == api.Degraded })
 	c.Query(t, "n2", "CHECKPOINT")
 	c.Query(t, "n2", testbed.DirtyPages(megabytes))
-	limit(c, lab.DiskLimits{IOPS: 25}, "n2")
+	limit(c, lab.DiskLimits{BytesPerSecond: 500e3}, "n2")
 	clustertest.Must(t, c.PowerOn(t.Context(), "n1"))
 	clustertest.AwaitTrue(t, "a long checkpoint", func() bool { return c.Query(t, "n2", longCheckpoints) != "0" })
 	limit(c, lab.DiskLimits{}, "n2")
