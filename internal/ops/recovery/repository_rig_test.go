@@ -99,7 +99,7 @@ func writeRequiredParts(t *testing.T, dir string) {
 	for _, name := range []string{"base/5/PG_VERSION", "global/pg_filenode.map", "pg_xact/0000", "pg_multixact/offsets/0000",
 		"pg_multixact/members/0000", "pg_wal/" + segmentName(1)} {
 		must.Succeed(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
-		must.Succeed(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+		must.Succeed(t, os.WriteFile(filepath.Join(dir, name), []byte("content"), 0o600))
 	}
 }
 
