@@ -87,7 +87,12 @@ func (c *threeNodeCluster) testCertRenewal(t *testing.T) {
 	adminSerials := map[string]string{}
 	for _, h := range clusterHosts {
 		for port, role := range certRolesByPort(h) {
-			cert, err := c.servedCert(t.Context(), h, port)
+			var cert *x509.Certificate
+			// A Patroni that the previous scenario has restarted may not listen yet.
+			err := testbed.Until(timeoutCtx(t, stepTimeout), "the certificate at "+h+":"+port, func() (err error) {
+				cert, err = c.servedCert(t.Context(), h, port)
+				return err
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
