@@ -25,9 +25,11 @@ func findLackingPart(dir string, info DataDirInfo) string {
 	// A recovery recreates the directories of the databases, but not this file.
 	isDatabase := func(name string) bool { return !lacks(filepath.Join("base", name, "PG_VERSION")) }
 	isSegment := func(name string) bool {
+		if len(name) != len("000000010000000000000001") {
+			return false
+		}
 		file, err := os.Stat(filepath.Join(dir, PartWAL, name))
-		isEmpty := err == nil && file.Size() == 0
-		return len(name) == len("000000010000000000000001") && !isEmpty
+		return err != nil || file.Size() > 0 // a doubt is no loss
 	}
 	switch {
 	case info.Unfinished != "", lacks("base") && lacks("global") && lacks(PartWAL): // not a database

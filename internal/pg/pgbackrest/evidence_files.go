@@ -37,9 +37,9 @@ func (r Runner) StoreEvidence(ctx context.Context, e Evidence) error {
 	return r.attach(ctx, fmt.Sprintf("%s%x", evidencePrefix, sum[:8]), data, "--reset-pg1-path")
 }
 
-// readEvidence merges the files of an archive's directory into a. A damaged one must not prevent a restore.
-func (r Runner) readEvidence(ctx context.Context, repo int, dir string, a *Archive) error {
-	files := a.EvidenceFiles
+// readEvidence merges the files of an archive's directory into archive. A damaged one must not prevent a restore.
+func (r Runner) readEvidence(ctx context.Context, repo int, dir string, archive *Archive) error {
+	files := archive.EvidenceFiles
 	names := slices.SortedFunc(maps.Keys(files), func(a, b string) int { return files[b].Compare(files[a]) })
 	for _, name := range names[:min(len(names), maxEvidenceFiles)] {
 		data, err := r.readFile(ctx, repo, dir+"/"+name)
@@ -47,10 +47,10 @@ func (r Runner) readEvidence(ctx context.Context, repo int, dir string, a *Archi
 			return err
 		}
 		stall.Advance(ctx)
-		if !json.Valid(data) && a.LostEvidence.IsZero() {
-			a.LostEvidence = files[name]
+		if !json.Valid(data) && archive.LostEvidence.IsZero() {
+			archive.LostEvidence = files[name]
 		}
-		a.Evidence = a.Evidence.Merge(parseEvidence(data))
+		archive.Evidence = archive.Evidence.Merge(parseEvidence(data))
 	}
 	return nil
 }
