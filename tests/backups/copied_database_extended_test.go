@@ -172,9 +172,11 @@ func (r *testRig) copyDuringUncheckedBackup(t *testing.T, primary, _ string) {
 	clustertest.Must(t, <-ended)
 	r.runScript(t, primary, copyDatabase("churn_shop", "churn_heir"))
 	warning := r.requireEqualRestore(t).Warning
-	for _, want := range []string{`"churn_shop" was copied or moved during the backup`, `"churn_heir" may stem from one that was copied`} {
+	for _, want := range []string{
+		`database "churn_shop" was copied or moved during the backup`, `database "churn_heir" may stem from one that was copied`,
+	} {
 		if !strings.Contains(warning, want) {
-			t.Errorf("the restore does not say that the database %s: %s", want, warning)
+			t.Errorf("the restore does not say that the %s: %s", want, warning)
 		}
 	}
 	r.runScript(t, primary, "DROP DATABASE churn_heir WITH (FORCE);")
