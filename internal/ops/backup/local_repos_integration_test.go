@@ -213,7 +213,7 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 func connect(t *testing.T, from, to *Manager) {
 	t.Helper()
 	mux := http.NewServeMux()
-	for _, e := range to.Feature(nil, nil).Endpoints {
+	for _, e := range to.Feature(nil).Endpoints {
 		mux.Handle(e.Pattern, e.Handler)
 	}
 	server := httptest.NewTLSServer(mux)

@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,7 +14,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
-	"pgha/internal/model/cluster"
+	"pgha/internal/gate"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
 	"pgha/internal/node/selffence"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/must"
@@ -239,7 +242,7 @@ func TestConflictJob(t *testing.T) {
 			c.queueWAL(t, conflictDelay)
 			c.n.Problem(api.CodeArchiveConflict, before)
 			tc.change(c)
-			must.Succeed(t, c.conflictJob(nil).Run(t.Context()))
+			must.Succeed(t, c.conflictJob().Run(t.Context()))
 			if got := c.has(api.CodeArchiveConflict); got != (tc.want == raises || tc.want == keeps && before != nil) {
 				t.Errorf("%s: after %v, the alarm is %t", tc.name, before, got)
 			}
@@ -256,9 +259,10 @@ func TestConflictJobRunsOnPrimaryWithExternalRepository(t *testing.T) {
 		{storedSettings{On: true, Settings: external}, true, true}, {storedSettings{On: true, Settings: external}, false, false},
 		{storedSettings{Settings: external}, true, false}, {storedSettings{On: true}, true, false},
 	} {
-		_, m := newNode(t, cluster.RoleData, nil, -1)
+		deps := node.Host{Gate: func() gate.Status { return gate.Status{Self: tc.isPrimary, State: gate.Open} }}
+		m := New(node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), deps), Host{})
 		m.settings.value = tc.settings
-		if m.conflictJob(func() bool { return tc.isPrimary }).While() != tc.want {
+		if m.conflictJob().While() != tc.want {
 			t.Errorf("%+v", tc)
 		}
 	}
@@ -268,7 +272,7 @@ func TestFormerPrimaryClearsItsAlarms(t *testing.T) {
 	c := newRivalCase(t)
 	c.reportRival(&c.later)
 	c.n.Problem(api.CodeArchiveConflict, errNoAnswer)
-	c.conflictJob(nil).Stop()
+	c.conflictJob().Stop()
 	if left := c.n.Conditions(); len(left) > 0 {
 		t.Errorf("the conditions are %v", left)
 	}

@@ -52,7 +52,7 @@ func wrapNode(t *testing.T, n *node.Node) *testNode {
 	n.Config.Address, n.Config.Ports.EtcdPeer = netip.MustParseAddr("127.0.0.1"), freeport.Next(t)
 	a.Recovery = New(n, Host{
 		SelfFence: loadSelfFence(t, n), Etcd: func() *embedded.Server { return a.srv }, EtcdConfig: a.config,
-		Gate: func() gate.Status { return gate.Status{} }, WALPosition: func() uint64 { return 0 },
+		WALPosition: func() uint64 { return 0 },
 	})
 	return a
 }

@@ -44,6 +44,7 @@ esac
 type repositoryRig struct {
 	*Recovery
 	t        *testing.T
+	gate     gate.Status
 	backups  *fakeBackups
 	dir      string // of fakePgBackRest
 	archived map[string]map[string]int64
@@ -73,8 +74,11 @@ func (b *fakeBackups) StoredGenerations(context.Context, pgbackrest.Runner) ([]s
 
 func newRepositoryRig(t *testing.T) *repositoryRig {
 	paths := config.Paths{Lib: t.TempDir(), Run: t.TempDir()}
-	n := node.New(paths, config.File{Name: "n1", Role: cluster.RoleData}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
-	return addRepository(t, New(n, Host{Gate: func() gate.Status { return gate.Status{} }, WALPosition: func() uint64 { return 0 }}))
+	var r *repositoryRig
+	deps := node.Host{Gate: func() gate.Status { return r.gate }}
+	n := node.New(paths, config.File{Name: "n1", Role: cluster.RoleData}, config.State{}, slog.New(slog.DiscardHandler), deps)
+	r = addRepository(t, New(n, Host{WALPosition: func() uint64 { return 0 }}))
+	return r
 }
 
 func addRepository(t *testing.T, recovery *Recovery) *repositoryRig {

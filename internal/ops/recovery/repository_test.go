@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
@@ -31,7 +30,7 @@ func findingsOf(v repositoryView) repositoryFindings {
 }
 
 func (r *repositoryRig) becomePrimary() {
-	r.host.Gate = func() gate.Status { return gate.Status{Self: true} }
+	r.gate.Self = true
 	r.SetWorld(node.World{ViewFresh: true})
 }
 
