@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"pgha/internal/model/cluster"
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 	"pgha/internal/pg/postgres"
 	"pgha/supervisor/confine"
 )
@@ -259,7 +259,7 @@ type PostgresReport struct {
 	// Astray is PostgreSQL's reason why the replica can no longer follow the primary.
 	Astray string `json:"astray,omitempty"`
 	// Work is a recovery, a shutdown, a transfer, or a checkpoint that a session waits for.
-	Work pgwork.Work `json:"work,omitzero"`
+	Work pgprogress.Work `json:"work,omitzero"`
 	// Evidence is nil from a pgha version that does not collect it.
 	Evidence *Evidence `json:"evidence,omitempty"`
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"pgha/internal/model/cluster"
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 	"pgha/supervisor/confine"
 )
 
@@ -216,7 +216,7 @@ type MemberStatus struct {
 	// SeenRepository is the last Repository that a member which does not answer has reported during this outage.
 	SeenRepository Repository `json:"seen_repository,omitzero"`
 	// Work is that of [PostgresReport].
-	Work pgwork.Work `json:"work,omitzero"`
+	Work pgprogress.Work `json:"work,omitzero"`
 	// PathFault is set if the member is not reachable although its daemon runs. It has the cause, or else the evidence.
 	PathFault string `json:"path_fault,omitempty"`
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 )
 
 const (
@@ -15,16 +15,16 @@ const (
 )
 
 // IsWorking reports whether the member's PostgreSQL has been busy with this kind of work for a while, and still advances.
-func (m MemberStatus) IsWorking(kind pgwork.Kind) bool {
+func (m MemberStatus) IsWorking(kind pgprogress.Kind) bool {
 	return m.Work.Kind == kind && m.Work.Elapsed-m.Work.Idle >= longWork && m.Work.Idle < stuckWork
 }
 
 // DescribeWork returns the member's long work with its progress, or "".
 func (m MemberStatus) DescribeWork() string {
 	work := m.Work
-	activity := map[pgwork.Kind]string{
-		pgwork.Checkpoint: "writing a checkpoint", pgwork.Recovery: "replaying WAL", pgwork.Shutdown: "shutting down",
-		pgwork.Transfer: "receiving files from the primary",
+	activity := map[pgprogress.Kind]string{
+		pgprogress.Checkpoint: "writing a checkpoint", pgprogress.Recovery: "replaying WAL", pgprogress.Shutdown: "shutting down",
+		pgprogress.Transfer: "receiving files from the primary",
 	}[work.Kind]
 	if activity == "" || !m.IsWorking(work.Kind) && work.Idle < stuckWork {
 		return ""

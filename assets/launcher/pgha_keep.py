@@ -1,4 +1,4 @@
-"""Asks the daemon before this node's data is rewound or deleted. The Go package keep decides, and explains the names below."""
+"""Asks the daemon before this node's data is rewound or deleted. The Go package datasafety decides, and explains the names below."""
 import logging
 from http import HTTPStatus
 from importlib import import_module

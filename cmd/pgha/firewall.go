@@ -15,7 +15,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
-	"pgha/internal/daemon/perimeter"
+	"pgha/internal/daemon/hostfirewall"
 	"pgha/internal/host/ufw"
 	"pgha/internal/model/config"
 )
@@ -128,7 +128,7 @@ func bootFirewallCommand() *cli.Command {
 		Name: "boot", Hidden: true, Usage: "block this node's ports until pgha is up",
 		Action: func(c *cli.Context) error {
 			log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-			return perimeter.ApplyBootPolicy(c.Context, config.DefaultPaths(), log)
+			return hostfirewall.ApplyBootPolicy(c.Context, config.DefaultPaths(), log)
 		},
 	}
 }
@@ -139,7 +139,7 @@ func guardFirewallCommand() *cli.Command {
 		Name: "guard", Hidden: true, ArgsUsage: "ID", Usage: "roll back an unconfirmed change if the daemon does not",
 		Action: func(c *cli.Context) error {
 			log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-			perimeter.RunGuard(c.Context, config.DefaultPaths(), c.Args().First(), log)
+			hostfirewall.RunGuard(c.Context, config.DefaultPaths(), c.Args().First(), log)
 			return nil
 		},
 	}

@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"pgha/internal/base/schedule"
-	"pgha/internal/daemon/contact"
 	"pgha/internal/daemon/databases"
 	"pgha/internal/daemon/etcd"
 	"pgha/internal/daemon/floating"
 	"pgha/internal/daemon/gatekeeper"
+	"pgha/internal/daemon/heartbeatproc"
 	"pgha/internal/daemon/hostevents"
+	"pgha/internal/daemon/hostfirewall"
 	"pgha/internal/daemon/notify"
-	"pgha/internal/daemon/perimeter"
 	"pgha/internal/daemon/secrets"
 	"pgha/internal/daemon/server"
 	"pgha/internal/daemon/telemetry"
@@ -72,7 +72,7 @@ type Daemon struct {
 	// Components of every node.
 	selfFence     *selffence.Monitor
 	recovery      *recovery.Recovery
-	firewall      *perimeter.Firewall
+	firewall      *hostfirewall.Firewall
 	members       *member.Manager
 	secrets       *secrets.Manager
 	settings      *settings.Manager
@@ -87,7 +87,7 @@ type Daemon struct {
 	etcd          *etcd.Local
 	telemetry     *telemetry.Telemetry
 	runner        *ops.Runner
-	heartbeat     *contact.Manager // nil if the binary's path is unknown, as in tests
+	heartbeat     *heartbeatproc.Manager // nil if the binary's path is unknown, as in tests
 
 	// Components of a data node, nil on a witness.
 	keeper    *gatekeeper.Keeper

@@ -9,7 +9,7 @@ import (
 	"pgha/api"
 	"pgha/internal/daemon/databases"
 	"pgha/internal/daemon/floating"
-	"pgha/internal/daemon/nextstart"
+	"pgha/internal/daemon/startcheck"
 	"pgha/internal/ops/upgrade"
 	"pgha/systemd"
 )
@@ -37,7 +37,7 @@ func (d *Daemon) upgradeHost() upgrade.Host {
 		HostProblems: func() []string {
 			keys := append([]string{"other firewall", "source address", api.CodePrimaryPath.Label()}, floating.HostProblems...)
 			keys = append(keys, databases.SlotProblems...)
-			keys = append(keys, nextstart.HostProblems...)
+			keys = append(keys, startcheck.HostProblems...)
 			if d.databases != nil {
 				keys = append(keys, d.databases.DependencyProblemKeys()...)
 			}

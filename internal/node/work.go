@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"pgha/internal/base/stall"
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 )
 
 // SetWork publishes what this node's PostgreSQL is busy with.
-func (n *Node) SetWork(work pgwork.Work) {
+func (n *Node) SetWork(work pgprogress.Work) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.work = work
@@ -17,7 +17,7 @@ func (n *Node) SetWork(work pgwork.Work) {
 
 // Work returns the last known work of a node's PostgreSQL: a recovery, a shutdown, a transfer, or a checkpoint that a session waits
 // for. It can be 10 s old. Version 0.5.0 reports none.
-func (n *Node) Work(name string) pgwork.Work {
+func (n *Node) Work(name string) pgprogress.Work {
 	if name != n.Config.Name {
 		return n.Peers.LastReport(name).Postgres.Work
 	}
@@ -42,7 +42,7 @@ func (n *Node) WorkProbe(names ...string) stall.Probe {
 		}
 		for _, name := range watched {
 			if probes[name] == nil {
-				probes[name] = pgwork.Follow(func() pgwork.Work { return n.Work(name) })
+				probes[name] = pgprogress.Follow(func() pgprogress.Work { return n.Work(name) })
 			}
 			advanced = probes[name](ctx) || advanced
 		}

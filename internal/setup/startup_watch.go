@@ -7,7 +7,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/stall"
 	"pgha/internal/ops"
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 )
 
 // startupWatch follows the copy and the recovery of the local node through its status.
@@ -19,8 +19,8 @@ type startupWatch struct {
 
 func newStartupWatch() *startupWatch {
 	w := &startupWatch{}
-	w.localWork = pgwork.Follow(func() pgwork.Work { return localMember(w.status).Work })
-	w.leaderWork = pgwork.Follow(func() pgwork.Work { return memberNamed(w.status, w.status.Leader).Work })
+	w.localWork = pgprogress.Follow(func() pgprogress.Work { return localMember(w.status).Work })
+	w.leaderWork = pgprogress.Follow(func() pgprogress.Work { return memberNamed(w.status, w.status.Leader).Work })
 	return w
 }
 

@@ -29,8 +29,8 @@ var layers = []layer{
 	{
 		dirs: []string{"internal/node"},
 		shared: []string{
-			"internal/node/keep", "internal/node/install", "internal/node", "internal/node/programs", "internal/node/selffence",
-			"internal/node/nextstep",
+			"internal/node/datasafety", "internal/node/install", "internal/node", "internal/node/programs", "internal/node/selffence",
+			"internal/node/advice",
 		},
 	},
 	{dirs: []string{"internal/ui", "internal/lab"}, shared: []string{"internal/lab/netlab"}},
@@ -136,8 +136,8 @@ func TestMayImport(t *testing.T) {
 		{"internal/daemon", "internal/daemon/server", true},
 		{"internal/daemon", "internal/ui/doctor", false},
 		{"internal/daemon", "internal/lab", false},
-		{"internal/daemon/perimeter", "internal/daemon/server", false},
-		{"internal/daemon/perimeter", "internal/ops", true},
+		{"internal/daemon/hostfirewall", "internal/daemon/server", false},
+		{"internal/daemon/hostfirewall", "internal/ops", true},
 		{"internal/ops/member", "internal/ops/switchover", true},
 		{"internal/ops/member", "internal/ops/database", false},
 		{"internal/ops", "internal/ops/switchover", false},

@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 	"pgha/tests/clustertest"
 	"pgha/tests/lab"
 	"pgha/tests/wait"
 )
 
 // awaitWork waits until status shows work of a node that has advanced for so long.
-func awaitWork(t *testing.T, c *clustertest.Cluster, node string, kind pgwork.Kind, lasted time.Duration) {
+func awaitWork(t *testing.T, c *clustertest.Cluster, node string, kind pgprogress.Kind, lasted time.Duration) {
 	t.Helper()
 	s := c.AwaitStatus(t, node, "a long "+string(kind), func(s api.Status) bool {
 		for _, m := range s.Members {
@@ -51,7 +51,7 @@ func TestLongStops(t *testing.T) {
 		limit(c, lab.DiskLimits{IOPS: 90}, primary)
 		daemon, _ := c.Daemon(primary)
 		clustertest.Must(t, c.Host(primary).Signal(daemon, syscall.SIGTERM)) // c.Signal would wait for the exit
-		awaitWork(t, c, primary, pgwork.Checkpoint, 95*time.Second)
+		awaitWork(t, c, primary, pgprogress.Checkpoint, 95*time.Second)
 		limit(c, lab.DiskLimits{}, primary)
 		clustertest.Must(t, c.WaitExit(clustertest.Within(t, clustertest.Timeout), primary))
 		events := c.MustRun(t, replica, "events")
@@ -64,7 +64,7 @@ func TestLongStops(t *testing.T) {
 		clustertest.Must(t, c.PowerOff(primary))
 		limit(c, lab.DiskLimits{IOPS: 200}, primary)
 		clustertest.Must(t, c.PowerOn(t.Context(), primary))
-		awaitWork(t, c, primary, pgwork.Recovery, 10*time.Second)
+		awaitWork(t, c, primary, pgprogress.Recovery, 10*time.Second)
 	})
 	scenario("reinit waits for a shutdown", func(t *testing.T, primary, replica string) {
 		c.Query(t, primary, "CHECKPOINT") // the replica writes its pages only for a new checkpoint
@@ -74,7 +74,7 @@ func TestLongStops(t *testing.T) {
 			_, err := c.Pgha(t.Context(), primary, "reinit", "--yes", replica)
 			ended <- err
 		}()
-		awaitWork(t, c, replica, pgwork.Shutdown, 160*time.Second)
+		awaitWork(t, c, replica, pgprogress.Shutdown, 160*time.Second)
 		limit(c, lab.DiskLimits{}, replica)
 		clustertest.Must(t, <-ended)
 	})

@@ -11,7 +11,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/patroni"
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 	"pgha/internal/pg/postgres"
 )
 
@@ -35,7 +35,7 @@ func (m *Manager) keepWALForCopies(ctx context.Context, p postgres.Probe, slots 
 // isCatchingUp reports whether a member copies the primary, replays the WAL of its copy, or fetches the WAL since then.
 func (m *Manager) isCatchingUp(name string, p postgres.Probe) bool {
 	work := m.n.Peers.RecentReports()[name].Postgres.Work.Kind
-	return work == pgwork.Transfer || work == pgwork.Recovery ||
+	return work == pgprogress.Transfer || work == pgprogress.Recovery ||
 		slices.ContainsFunc(p.Replicas, func(r postgres.Replica) bool { return r.Name == name && r.State == "catchup" })
 }
 

@@ -15,7 +15,7 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/schedule"
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 )
 
 // maxLauncherReport limits a message of the launcher, in bytes.
@@ -67,7 +67,7 @@ func (m *Manager) relayLauncher(ctx context.Context) {
 // relayCheckpoint shows the launcher that the primary's checkpoint advances. A copy that waits for it would otherwise count as hung.
 func (m *Manager) relayCheckpoint() {
 	primary := m.n.Work(m.n.World().View.Leader)
-	if m.n.Work(m.n.Config.Name).Kind != pgwork.Transfer || primary.Kind != pgwork.Checkpoint {
+	if m.n.Work(m.n.Config.Name).Kind != pgprogress.Transfer || primary.Kind != pgprogress.Checkpoint {
 		return
 	}
 	path := filepath.Join(m.n.Paths.PostgresSocket(), "primary-checkpoint")

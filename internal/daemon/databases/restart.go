@@ -10,7 +10,7 @@ import (
 	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/patroni"
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 )
 
 // restartStallLimit applies to a restart of PostgreSQL, including WAL recovery.
@@ -38,7 +38,7 @@ func (m *Manager) Checkpoint(ctx context.Context) error {
 		return fmt.Errorf("connect to PostgreSQL: %w", err)
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
-	defer stall.Watch(ctx, pgwork.Probe(m.n.Config.Postgres.DataDir))()
+	defer stall.Watch(ctx, pgprogress.Probe(m.n.Config.Postgres.DataDir))()
 	if _, err := c.Exec(ctx, "CHECKPOINT"); err != nil {
 		return fmt.Errorf("write a checkpoint: %w", err)
 	}

@@ -8,7 +8,7 @@ import (
 	"pgha/api"
 	"pgha/internal/gate"
 	"pgha/internal/pg/patroni"
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 	"pgha/internal/pg/postgres"
 )
 
@@ -22,7 +22,7 @@ func (k *Keeper) forwardProbes(ctx context.Context) {
 	var lastReplicaProbe postgres.Probe
 	lastPrimary := k.loadLastPrimary()
 	var systemID string
-	var promotion pgwork.Promotion
+	var promotion pgprogress.Promotion
 	pid := 0
 	lastAnswer := time.Now() // of a primary; reset in other states
 	k.host.Watcher.Follow(ctx, func(p postgres.Probe) {
@@ -50,7 +50,7 @@ func (k *Keeper) forwardProbes(ctx context.Context) {
 			l.PatroniStarved = k.host.Programs.SamplePatroniStarved()
 			l.PromotionAdvanced = promotion.Advanced(p.PID, time.Now())
 		} else {
-			promotion = pgwork.Promotion{}
+			promotion = pgprogress.Promotion{}
 		}
 		l.WAL, l.Acked = k.endOfWAL(p), acknowledgedLSN(p)
 		l.Process, l.WasPrimary = processState(p, lastPrimary)

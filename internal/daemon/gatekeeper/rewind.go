@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"pgha/internal/node"
-	"pgha/internal/node/keep"
+	"pgha/internal/node/datasafety"
 )
 
 // serveRewindCheck tells Patroni what to do with the local data. With 409 the data stays, and 503 means that it must ask again.
@@ -16,11 +16,11 @@ func (k *Keeper) serveRewindCheck(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	needsCopy := verdict.Action != keep.Rewind && verdict.Action != keep.Stay
+	needsCopy := verdict.Action != datasafety.Rewind && verdict.Action != datasafety.Stay
 	if r.URL.RawQuery == "" && needsCopy { // the launcher of pgha 0.5.0 takes every 200 for a rewind
-		verdict = keep.Verdict{Action: keep.Stay, Reason: verdict.Reason + "; to move it aside: pgha reinit " + k.n.Config.Name}
+		verdict = datasafety.Verdict{Action: datasafety.Stay, Reason: verdict.Reason + "; to move it aside: pgha reinit " + k.n.Config.Name}
 	}
-	if verdict.Action != keep.Stay {
+	if verdict.Action != datasafety.Stay {
 		fmt.Fprintln(w, verdict.Action, verdict.Reason)
 		return
 	}
@@ -36,7 +36,7 @@ func (k *Keeper) serveRewindCheck(w http.ResponseWriter, r *http.Request) {
 func (k *Keeper) serveReplayCheck(w http.ResponseWriter, r *http.Request) {
 	obstacle, err := k.host.CheckReplay(r.Context())
 	switch {
-	case errors.Is(err, keep.ErrChecking):
+	case errors.Is(err, datasafety.ErrChecking):
 		w.WriteHeader(http.StatusAccepted)
 	case err != nil:
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)

@@ -9,28 +9,28 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/internal/node/keep"
+	"pgha/internal/node/datasafety"
 )
 
 // A launcher may rewind after 200, and after 404, which it takes for an older daemon.
 func TestRewindCheckStatus(t *testing.T) {
 	for _, tc := range []struct {
 		name, query string
-		action      keep.Action
+		action      datasafety.Action
 		err         error
 		want        int
 	}{
-		{"a rewind", "occasion=diverged", keep.Rewind, nil, http.StatusOK},
-		{"kept data", "occasion=diverged", keep.MoveAside, nil, http.StatusOK},
-		{"a refusal", "occasion=diverged", keep.Stay, nil, http.StatusConflict},
+		{"a rewind", "occasion=diverged", datasafety.Rewind, nil, http.StatusOK},
+		{"kept data", "occasion=diverged", datasafety.MoveAside, nil, http.StatusOK},
+		{"a refusal", "occasion=diverged", datasafety.Stay, nil, http.StatusConflict},
 		{"no verdict", "occasion=diverged", "", errors.New("no quorum"), http.StatusServiceUnavailable},
-		{"a rewind under the launcher of 0.5.0", "", keep.Rewind, nil, http.StatusOK},
-		{"kept data under the launcher of 0.5.0", "", keep.MoveAside, nil, http.StatusConflict},
-		{"a copy under the launcher of 0.5.0", "", keep.Replace, nil, http.StatusConflict},
+		{"a rewind under the launcher of 0.5.0", "", datasafety.Rewind, nil, http.StatusOK},
+		{"kept data under the launcher of 0.5.0", "", datasafety.MoveAside, nil, http.StatusConflict},
+		{"a copy under the launcher of 0.5.0", "", datasafety.Replace, nil, http.StatusConflict},
 	} {
 		k := newKeeper()
-		k.host.CheckRewind = func(context.Context, url.Values) (keep.Verdict, error) {
-			return keep.Verdict{Action: tc.action}, tc.err
+		k.host.CheckRewind = func(context.Context, url.Values) (datasafety.Verdict, error) {
+			return datasafety.Verdict{Action: tc.action}, tc.err
 		}
 		w := httptest.NewRecorder()
 		k.serveRewindCheck(w, httptest.NewRequest(http.MethodGet, "/v1/rewind?"+tc.query, nil))
@@ -48,7 +48,7 @@ func TestReplayCheckStatus(t *testing.T) {
 		want     int
 	}{
 		{"", nil, http.StatusOK}, {"a copied database", nil, http.StatusConflict},
-		{"", keep.ErrChecking, http.StatusAccepted}, {"", errors.New("no primary"), http.StatusServiceUnavailable},
+		{"", datasafety.ErrChecking, http.StatusAccepted}, {"", errors.New("no primary"), http.StatusServiceUnavailable},
 	} {
 		k := newKeeper()
 		k.host.CheckReplay = func(context.Context) (string, error) { return tc.obstacle, tc.err }

@@ -10,12 +10,14 @@ import (
 
 	"pgha/internal/gate/kernel"
 	"pgha/internal/pg/patroni"
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 	"pgha/internal/pg/postgres"
 )
 
 // isReceivingTransfer reports whether pg_basebackup or pg_rewind fills the local data directory.
-func (k *Keeper) isReceivingTransfer() bool { return k.n.Work(k.n.Config.Name).Kind == pgwork.Transfer }
+func (k *Keeper) isReceivingTransfer() bool {
+	return k.n.Work(k.n.Config.Name).Kind == pgprogress.Transfer
+}
 
 // pausedTransfers returns a filter for the sessions of copies and rewinds whose peer may still return. They hold no lock of a client,
 // and their end would discard hours of work. The filter asks PostgreSQL at most once.

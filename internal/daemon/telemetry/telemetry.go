@@ -10,13 +10,13 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/schedule"
-	"pgha/internal/daemon/contact"
 	"pgha/internal/daemon/databases"
 	"pgha/internal/daemon/etcd"
 	"pgha/internal/daemon/floating"
 	"pgha/internal/daemon/gatekeeper"
+	"pgha/internal/daemon/heartbeatproc"
 	"pgha/internal/daemon/hostevents"
-	"pgha/internal/daemon/perimeter"
+	"pgha/internal/daemon/hostfirewall"
 	"pgha/internal/daemon/server"
 	"pgha/internal/host/metrics"
 	"pgha/internal/node"
@@ -34,11 +34,11 @@ type Parts struct {
 	Server     *server.Server
 	Etcd       *etcd.Local
 	SelfFence  *selffence.Monitor
-	Firewall   *perimeter.Firewall
+	Firewall   *hostfirewall.Firewall
 	HostEvents *hostevents.Manager
 	Backups    *backup.Manager
 	Scheduler  *schedule.Scheduler
-	Heartbeat  *contact.Manager // nil if there is no heartbeat process
+	Heartbeat  *heartbeatproc.Manager // nil if there is no heartbeat process
 	// Reports add each feature's part to the node's report.
 	Reports []func(context.Context, *api.Report)
 

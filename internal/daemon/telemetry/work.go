@@ -8,19 +8,19 @@ import (
 
 	"pgha/internal/base/schedule"
 	"pgha/internal/node"
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 )
 
 // workJob publishes the long work of PostgreSQL. It is not a part of the report, which must not wait for a slow disk.
 func (t *Telemetry) workJob() schedule.Job {
-	var meter pgwork.Meter
+	var meter pgprogress.Meter
 	return schedule.Job{
 		Name: "observe the work of PostgreSQL", Every: 4 * time.Second,
 		Sooner: func() time.Duration { return t.Pacer.Interval(node.ReportInterval) },
 		Run: func(ctx context.Context) error {
 			work := meter.Sample(t.Config.Postgres.DataDir, t.parts.Programs.Patroni.Status().PID, time.Now())
-			if work.Kind == pgwork.Checkpoint && !t.isReplicaKeptOutOfSync() && !t.isCheckpointAwaited(ctx) {
-				work = pgwork.Work{} // a busy server nearly always runs a timed checkpoint
+			if work.Kind == pgprogress.Checkpoint && !t.isReplicaKeptOutOfSync() && !t.isCheckpointAwaited(ctx) {
+				work = pgprogress.Work{} // a busy server nearly always runs a timed checkpoint
 			}
 			t.SetWork(work)
 			return nil

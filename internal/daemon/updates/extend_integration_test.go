@@ -12,7 +12,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 	"pgha/tests/must"
 	"pgha/tests/testetcd"
 )
@@ -45,7 +45,7 @@ func TestRunWaitsOnlyWhileNodeAdvances(t *testing.T) {
 		for s.run.IsRunning() && waited < 2*changesFor {
 			waited += tick
 			ticks := int64(min(waited, changesFor) / tick)
-			n.SetWork(pgwork.Work{Kind: pgwork.Recovery, Steps: uint64(ticks * c.workSteps)})
+			n.SetWork(pgprogress.Work{Kind: pgprogress.Recovery, Steps: uint64(ticks * c.workSteps)})
 			s.status.Members[1].Postgres, s.status.Members[1].UnreplayedBytes = api.Replica, 1<<30+ticks*c.lagChange
 			s.run.Changed = s.run.Changed.Add(-tick)
 			must.Succeed(t, m.state.Put(t.Context(), s.run, rev, nil))

@@ -8,13 +8,13 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node/nextstep"
+	"pgha/internal/node/advice"
 	"pgha/internal/pg/patroni"
 )
 
 // clusterConditions returns the conditions that make a serving cluster degraded, most urgent first.
 // They are decided during an outage too, so that a failover does not appear to resolve them.
-func clusterConditions(o observation, f nextstep.Facts) (out api.Conditions) {
+func clusterConditions(o observation, f advice.Facts) (out api.Conditions) {
 	if e := o.evidence[o.leader]; e != nil && !e.Looked {
 		out = append(out, waitCondition(api.CodeInspectionPending, "checking the settings of PostgreSQL on "+o.leader+" for durability").
 			On(o.leader).About("settings"))
@@ -36,7 +36,7 @@ func clusterConditions(o observation, f nextstep.Facts) (out api.Conditions) {
 		out = append(out, c.ShownAs(c.String()+" when you are done"))
 	}
 	if r := o.restoring; r != nil {
-		out = append(out, api.CodeRestoreRunning.New(r.What+" has not finished", nextstep.FinishRestore(*r, o.members).String()))
+		out = append(out, api.CodeRestoreRunning.New(r.What+" has not finished", advice.FinishRestore(*r, o.members).String()))
 	}
 	return append(out, o.problems...)
 }
@@ -47,7 +47,7 @@ func waitCondition(code api.Code, message string) api.Condition {
 }
 
 // memberConditions checks one member's database inspection, replication and etcd link.
-func memberConditions(o observation, f nextstep.Facts, m api.MemberStatus) (out api.Conditions) {
+func memberConditions(o observation, f advice.Facts, m api.MemberStatus) (out api.Conditions) {
 	if m.Unseen > 0 {
 		count := fmt.Sprintf("%d databases", m.Unseen)
 		if m.Unseen == 1 {
@@ -94,7 +94,7 @@ func topologyConditions(o observation) api.Conditions {
 	if slices.ContainsFunc(members, func(m api.MemberStatus) bool { return m.Name == o.leader && m.Site != o.sites.active }) {
 		return nil // the votes follow when the site move has finished
 	}
-	const addWitness = nextstep.AddWitness
+	const addWitness = advice.AddWitness
 	data, learners := 0, 0
 	for _, m := range members {
 		if m.Remote {
@@ -109,7 +109,7 @@ func topologyConditions(o observation) api.Conditions {
 	}
 	switch voters, _ := api.CountVoters(members); {
 	case data == 1:
-		c := api.CodeSingleDataNode.New("there is only one data node: if it is lost, the data is lost", nextstep.AddDataNode)
+		c := api.CodeSingleDataNode.New("there is only one data node: if it is lost, the data is lost", advice.AddDataNode)
 		if slices.ContainsFunc(members, isRemoteReplica) {
 			c.Message = "the active site has only one data node: if it is lost, only an asynchronous remote copy remains"
 			return api.Conditions{c.ShownAs("add a second data node to the active site: " + c.Remedy)}
@@ -131,21 +131,21 @@ func topologyConditions(o observation) api.Conditions {
 
 // unreachableMembers returns a condition for each member whose daemon may be down. They share one line.
 func unreachableMembers(members []api.MemberStatus) (out api.Conditions) {
-	for _, step := range nextstep.StartHosts(unreachableNames(members, func(m api.MemberStatus) bool { return !isCutOff(m) })...) {
-		c := api.CodeMemberUnreachable.New(step.Node+" does not answer", nextstep.StartRemedy)
+	for _, step := range advice.StartHosts(unreachableNames(members, func(m api.MemberStatus) bool { return !isCutOff(m) })...) {
+		c := api.CodeMemberUnreachable.New(step.Node+" does not answer", advice.StartRemedy)
 		out = append(out, c.On(step.Node).ShownAs(step.Text))
 	}
 	return out
 }
 
 // stoppedServers returns a condition for each reachable data node without a running PostgreSQL.
-func stoppedServers(o observation, f nextstep.Facts) (out api.Conditions) {
+func stoppedServers(o observation, f advice.Facts) (out api.Conditions) {
 	for _, m := range o.members {
 		if !m.Reachable || m.Role != cluster.RoleData || m.Postgres != "" {
 			continue
 		}
 		remedy := cmp.Or(m.StartFailure, "pgha logs patroni")
-		if steps := nextstep.ForMember(f, m); len(steps) > 1 {
+		if steps := advice.ForMember(f, m); len(steps) > 1 {
 			remedy += "; " + steps[1:].String()
 		}
 		if m.IsWorking(m.Work.Kind) && m.StartFailure == "" {

@@ -6,11 +6,11 @@ import (
 	"slices"
 
 	"pgha/api"
-	"pgha/internal/node/nextstep"
+	"pgha/internal/node/advice"
 )
 
 // lossConditions reports what a member that answers has lost. A data directory that pgha is filling is no loss.
-func lossConditions(o observation, f nextstep.Facts, m api.MemberStatus) (out api.Conditions) {
+func lossConditions(o observation, f advice.Facts, m api.MemberStatus) (out api.Conditions) {
 	add := func(code api.Code, message string) { out = append(out, code.New(message, remedyFor(f, m)).On(m.Name)) }
 	switch m.OutOfService {
 	case api.CodeEtcdDataLost:
@@ -18,13 +18,13 @@ func lossConditions(o observation, f nextstep.Facts, m api.MemberStatus) (out ap
 	case api.CodeDiskRolledBack:
 		add(api.CodeDiskRolledBack, "the disk of "+m.Name+" was reverted to a snapshot")
 	}
-	isFilled := o.isNew || o.restoring != nil || f.Major != nil || f.Quorum == nextstep.QuorumUnknown ||
+	isFilled := o.isNew || o.restoring != nil || f.Major != nil || f.Quorum == advice.QuorumUnknown ||
 		f.Primary != "" && !m.DataDir.Blocked
 	switch {
 	case m.DataDir.State == api.DataDirUnmounted:
 		add(api.CodeDiskUnmounted, fmt.Sprintf("the data disk of %s is not mounted", m.Name))
 	case m.DataDir.State == api.DataDirBroken && !isFilled:
-		add(api.CodeDataBroken, nextstep.DescribeBroken(m))
+		add(api.CodeDataBroken, advice.DescribeBroken(m))
 	case m.DataDir.State == api.DataDirMissing && !isFilled:
 		add(api.CodeDataMissing, "the data of "+m.Name+" is missing")
 	}
@@ -32,18 +32,18 @@ func lossConditions(o observation, f nextstep.Facts, m api.MemberStatus) (out ap
 }
 
 // remedyFor returns the steps for one member. During an outage, only those for the whole cluster are safe.
-func remedyFor(f nextstep.Facts, m api.MemberStatus) string {
-	if steps := nextstep.ForMember(f, m); len(steps) > 0 {
+func remedyFor(f advice.Facts, m api.MemberStatus) string {
+	if steps := advice.ForMember(f, m); len(steps) > 0 {
 		return steps.String()
 	}
-	return nextstep.Decide(f).String()
+	return advice.Decide(f).String()
 }
 
 // withReplacement adds the alternative to starting a silent member. With several, each is replaced in its turn.
-func withReplacement(f nextstep.Facts, silent api.Conditions) api.Conditions {
+func withReplacement(f advice.Facts, silent api.Conditions) api.Conditions {
 	i := slices.IndexFunc(silent, func(c api.Condition) bool { return c.Subject != api.SubjectLockedOut })
 	for _, m := range f.Members {
-		if steps := nextstep.Replace(f, m); i >= 0 && m.Name == silent[i].Node && len(steps) > 0 {
+		if steps := advice.Replace(f, m); i >= 0 && m.Name == silent[i].Node && len(steps) > 0 {
 			silent[i].Remedy += "; " + steps.String()
 			for j := i; j < len(silent); j++ {
 				silent[j].Text += "; " + steps.String()

@@ -7,23 +7,23 @@ import (
 
 	"pgha/api"
 	"pgha/internal/node"
-	"pgha/internal/node/nextstep"
+	"pgha/internal/node/advice"
 )
 
 // facts returns what the choice of the next step needs.
-func (o observation) facts() nextstep.Facts {
-	f := nextstep.Facts{
+func (o observation) facts() advice.Facts {
+	f := advice.Facts{
 		Self: o.self, Quorum: o.quorumState(), Members: o.members, Reported: o.reported,
 		LockedOut: o.dates.lockedOut, Obstacles: o.dates.causes,
 		SilentPrimary: o.unreachableLeader, IsNew: o.isNew, Commits: o.lossAnalysis().Commits, SyncLeader: o.syncLeader,
 		FailoverBlocker: failoverBlocker(o), Paused: o.paused,
-		Sites: nextstep.Sites{At: o.sites.at, Active: o.sites.active, SealedBy: o.sites.sealedBy},
+		Sites: advice.Sites{At: o.sites.at, Active: o.sites.active, SealedBy: o.sites.sealedBy},
 	}
 	f.Commits.Last = cmp.Or(f.Commits.Last, o.unreachableLeader)
 	switch f.Quorum {
-	case nextstep.QuorumPresent:
+	case advice.QuorumPresent:
 		f.Primary = o.leader
-	case nextstep.QuorumElsewhere:
+	case advice.QuorumElsewhere:
 		f.Primary = o.servingPeer
 	}
 	if o.restoring != nil && !o.restoring.Serves {
@@ -35,23 +35,23 @@ func (o observation) facts() nextstep.Facts {
 	return f
 }
 
-func (o observation) quorumState() nextstep.Quorum {
+func (o observation) quorumState() advice.Quorum {
 	voters, votes := o.countVotes()
 	switch {
 	case o.partitioned:
-		return nextstep.QuorumElsewhere
+		return advice.QuorumElsewhere
 	case o.isOutOfService() && votes > voters/2:
-		return nextstep.QuorumElecting
+		return advice.QuorumElecting
 	case !o.hasView && (voters == 0 || votes > voters/2):
-		return nextstep.QuorumUnknown
+		return advice.QuorumUnknown
 	case !o.hasView: // a learner never stands for election, and so never notices that its leader is gone
-		return nextstep.QuorumLost
+		return advice.QuorumLost
 	case o.quorum, o.electing && votes > voters/2:
-		return nextstep.QuorumPresent
+		return advice.QuorumPresent
 	case votes > voters/2:
-		return nextstep.QuorumElecting
+		return advice.QuorumElecting
 	}
-	return nextstep.QuorumLost
+	return advice.QuorumLost
 }
 
 // countVotes is [api.CountVoters]. A node that is out of service cannot ask etcd, and counts the members of the active site.
@@ -86,7 +86,7 @@ func AddNextSteps(ctx context.Context, n *node.Node, s api.Status) api.Status {
 	if self.OutOfService == api.CodeDiskRolledBack {
 		s.Next = Status(ctx, n).Next
 	} else { // it is no member, so the others would not answer
-		s.Next = nextstep.Decide(nextstep.Facts{Self: self.Name, Members: []api.MemberStatus{self}})
+		s.Next = advice.Decide(advice.Facts{Self: self.Name, Members: []api.MemberStatus{self}})
 	}
 	s.ToDo = s.Next.Lines()
 	s.Conditions[0].Remedy = s.Next.String()

@@ -6,23 +6,23 @@ import (
 	"strings"
 
 	"pgha/api"
-	"pgha/internal/node/nextstep"
+	"pgha/internal/node/advice"
 )
 
 // describeOutage sets the outage of v, unless a primary serves.
-func describeOutage(o observation, f nextstep.Facts, v verdict) verdict {
+func describeOutage(o observation, f advice.Facts, v verdict) verdict {
 	v.health = api.NoLeader
 	switch {
-	case nextstep.IsSiteLost(o.members):
+	case advice.IsSiteLost(o.members):
 		v.outage, v.text = api.CodeQuorumLost, "site "+o.sites.active+" does not answer: clients cannot write through this node"
 		v.durability = api.Promise{Mode: v.durability.Mode, Text: "the latest commits may be only in site " + o.sites.active}
-	case f.Quorum == nextstep.QuorumUnknown, f.Quorum == nextstep.QuorumElsewhere, o.isOutOfService():
+	case f.Quorum == advice.QuorumUnknown, f.Quorum == advice.QuorumElsewhere, o.isOutOfService():
 		return describeUnknown(o, v)
-	case f.Quorum == nextstep.QuorumElecting:
+	case f.Quorum == advice.QuorumElecting:
 		v.outage, v.text = api.CodeEtcdElection, "etcd is electing a leader: clients cannot write until it has one"
-	case f.Quorum == nextstep.QuorumLost && slices.ContainsFunc(o.members, isCutOffVoter):
+	case f.Quorum == advice.QuorumLost && slices.ContainsFunc(o.members, isCutOffVoter):
 		return describeBrokenPaths(o, v)
-	case f.Quorum == nextstep.QuorumLost:
+	case f.Quorum == advice.QuorumLost:
 		return describeQuorumLoss(o, v)
 	case f.Restoring != nil:
 		v.outage = api.CodeRestoreRunning

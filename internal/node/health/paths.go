@@ -5,7 +5,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/node"
-	"pgha/internal/node/nextstep"
+	"pgha/internal/node/advice"
 )
 
 // applyPathFaults marks the silent members that are known to run. For a locked-out member, the network is not the cause.
@@ -26,8 +26,8 @@ func isCutOffVoter(m api.MemberStatus) bool { return isCutOff(m) && m.Voter() }
 func brokenPaths(o observation) (out api.Conditions) {
 	for _, m := range o.members {
 		if isCutOff(m) {
-			c := api.CodeMemberUnreachable.New(m.DescribePathFault(o.self), nextstep.PathRemedy)
-			out = append(out, c.On(m.Name).ShownAs(nextstep.RepairPath(o.self, m).Text))
+			c := api.CodeMemberUnreachable.New(m.DescribePathFault(o.self), advice.PathRemedy)
+			out = append(out, c.On(m.Name).ShownAs(advice.RepairPath(o.self, m).Text))
 		}
 	}
 	return out

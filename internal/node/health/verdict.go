@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"pgha/api"
-	"pgha/internal/node/nextstep"
+	"pgha/internal/node/advice"
 	"pgha/internal/pg/postgres"
 )
 
@@ -55,7 +55,7 @@ type verdict struct {
 // assess evaluates the cluster's health. It is a pure function of o.
 func assess(o observation) verdict {
 	facts := o.facts()
-	v := verdict{durability: evaluateDurability(o), conditions: clusterConditions(o, facts), next: nextstep.Decide(facts)}
+	v := verdict{durability: evaluateDurability(o), conditions: clusterConditions(o, facts), next: advice.Decide(facts)}
 	if outage := describeOutage(o, facts, v); outage.outage != "" {
 		return explainOutage(o, outage)
 	}

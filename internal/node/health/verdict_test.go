@@ -6,7 +6,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node/nextstep"
+	"pgha/internal/node/advice"
 	"pgha/internal/pg/patroni"
 )
 
@@ -275,7 +275,7 @@ func TestRemoveCommand(t *testing.T) {
 	} {
 		o := healthyObservation()
 		tc.change(&o)
-		if got := nextstep.RemoveCommand(o.members, "n2"); strings.HasSuffix(got, " n2 --allow-even") != tc.even {
+		if got := advice.RemoveCommand(o.members, "n2"); strings.HasSuffix(got, " n2 --allow-even") != tc.even {
 			t.Errorf("%s: %s", tc.name, got)
 		}
 	}

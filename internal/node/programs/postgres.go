@@ -9,7 +9,7 @@ import (
 
 	"pgha/internal/base/stall"
 	"pgha/internal/pg/patroni"
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 )
 
 // stopStallLimit ends the wait for a shutdown that makes no progress. The shutdown itself continues.
@@ -32,7 +32,7 @@ func (m *Manager) StopPostgres(ctx context.Context) error {
 
 // watchShutdown reports the progress of PostgreSQL to ctx. It also works after the daemon's jobs have ended.
 func (m *Manager) watchShutdown(ctx context.Context) (stop func()) {
-	return stall.Watch(ctx, pgwork.Probe(m.n.Config.Postgres.DataDir))
+	return stall.Watch(ctx, pgprogress.Probe(m.n.Config.Postgres.DataDir))
 }
 
 // runAsPostgres runs a program as PostgreSQL's operating system user.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"pgha/internal/base/procstat"
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 )
 
 // A late Patroni either hangs or waits for a CPU. A restart repairs the first, but prolongs the second: Patroni's start needs far more
@@ -74,6 +74,6 @@ func (m *Manager) SamplePatroniStarved() bool {
 // spareStarvedPatroni keeps the supervisor from killing a Patroni that fails its health checks for lack of CPU time, or while
 // the disk of its copy pauses.
 func (m *Manager) spareStarvedPatroni(unhealthyFor time.Duration) bool {
-	isCopying := m.n.Work(m.n.Config.Name).Kind == pgwork.Transfer
+	isCopying := m.n.Work(m.n.Config.Name).Kind == pgprogress.Transfer
 	return unhealthyFor < maxStarvedFor && (isCopying || m.SamplePatroniStarved())
 }

@@ -7,7 +7,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/age"
 	"pgha/internal/base/fsx"
-	"pgha/internal/node/keep"
+	"pgha/internal/node/datasafety"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/datacheck"
 )
@@ -84,7 +84,7 @@ func decideState(state api.DataState, o outcome) api.DataState {
 		Verified: o.started, Intact: state.Intact, BackupRead: state.BackupRead, Damage: o.damage,
 		NoChecksums: !o.server.Checksums, NotCompared: !o.compared, ChecksumFailures: o.server.ChecksumFailures,
 	}
-	next.MayLackMore = !coversAll && (keep.LacksRows(state) || state.MayLackMore)
+	next.MayLackMore = !coversAll && (datasafety.LacksRows(state) || state.MayLackMore)
 	switch {
 	case o.byBackup:
 		next.Skipped = state.Skipped + 1

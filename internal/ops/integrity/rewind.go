@@ -10,7 +10,7 @@ import (
 
 	"pgha/internal/base/pgdata"
 	"pgha/internal/node"
-	"pgha/internal/node/keep"
+	"pgha/internal/node/datasafety"
 )
 
 // RewindGuard answers the launcher before it rewinds or deletes this node's data.
@@ -25,7 +25,7 @@ func NewRewindGuard(n *node.Node) *RewindGuard { return &RewindGuard{n: n} }
 
 // launcherQuestion is the query of assets/launcher/pgha_keep.py. The launcher of pgha 0.5.0 sends none.
 type launcherQuestion struct {
-	keep.Facts
+	datasafety.Facts
 	timeline  int
 	fork, end uint64 // of the local WAL; 0 if unknown
 	isStandby bool
@@ -37,8 +37,8 @@ func parseQuestion(query url.Values) launcherQuestion {
 		return n
 	}
 	return launcherQuestion{
-		Facts: keep.Facts{
-			Occasion: cmp.Or(keep.Occasion(query.Get("occasion")), keep.Diverged),
+		Facts: datasafety.Facts{
+			Occasion: cmp.Or(datasafety.Occasion(query.Get("occasion")), datasafety.Diverged),
 			Async:    query.Has("asynchronous"), Forced: query.Has("forced"), Restored: query.Has("restored"),
 			NoCommits: query.Has("no_commits"), WALHole: query.Has("hole"), OtherSource: query.Has("other_source"),
 		},
@@ -47,29 +47,29 @@ func parseQuestion(query url.Values) launcherQuestion {
 }
 
 // Answer adds the cluster's facts to the launcher's, and returns the verdict. After an error the launcher asks again.
-func (g *RewindGuard) Answer(ctx context.Context, query url.Values) (keep.Verdict, error) {
+func (g *RewindGuard) Answer(ctx context.Context, query url.Values) (datasafety.Verdict, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	q := parseQuestion(query)
 	if err := g.addFacts(ctx, &q); err != nil {
-		return keep.Verdict{}, err
+		return datasafety.Verdict{}, err
 	}
-	if keep.Decide(q.Facts).Action == keep.Rewind {
+	if datasafety.Decide(q.Facts).Action == datasafety.Rewind {
 		if err := g.addChecksums(ctx, &q); err != nil {
-			return keep.Verdict{}, err
+			return datasafety.Verdict{}, err
 		}
 	}
-	if keep.Decide(q.Facts).Action == keep.Rewind {
+	if datasafety.Decide(q.Facts).Action == datasafety.Rewind {
 		if err := g.addComparison(ctx, &q); err != nil {
-			return keep.Verdict{}, err
+			return datasafety.Verdict{}, err
 		}
 	}
-	if q.Occasion != keep.Cleanup && (q.Held || keep.LacksRows(q.PrimaryData)) {
+	if q.Occasion != datasafety.Cleanup && (q.Held || datasafety.LacksRows(q.PrimaryData)) {
 		if err := markHeld(g.n); err != nil {
-			return keep.Verdict{}, err
+			return datasafety.Verdict{}, err
 		}
 	}
-	return keep.Decide(q.Facts), nil
+	return datasafety.Decide(q.Facts), nil
 }
 
 func (g *RewindGuard) addFacts(ctx context.Context, q *launcherQuestion) error {
@@ -90,7 +90,7 @@ func (g *RewindGuard) addFacts(ctx context.Context, q *launcherQuestion) error {
 		q.PrimaryData = known[q.Primary]
 	}
 	q.Held = isHeld(g.n)
-	if q.Occasion == keep.Diverged && q.isStandby && !q.Restored && q.end > q.fork {
+	if q.Occasion == datasafety.Diverged && q.isStandby && !q.Restored && q.end > q.fork {
 		q.Ahead = pgdata.FindMismatch(g.n.Config.Postgres.DataDir, q.timeline, q.fork) == pgdata.Continues
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
-	"pgha/internal/node/keep"
+	"pgha/internal/node/datasafety"
 	"pgha/internal/pg/datacheck"
 	"pgha/internal/pg/patroni"
 	"pgha/tests/must"
@@ -38,7 +38,7 @@ func TestRewindGuardKeepsDoubtfulData(t *testing.T) {
 		must.Succeed(t, storedRecords(n).Put(t.Context(), records, revision, nil))
 	}
 	// Each question goes to a new guard, as after a restart of the daemon. Its comparison of the files has just ended.
-	expect := func(when string, result forkResult, want keep.Action) {
+	expect := func(when string, result forkResult, want datasafety.Action) {
 		t.Helper()
 		ended := &checkRun[forkQuestion, forkResult]{
 			question: forkQuestion{primary: primary.Name, fork: 5, end: 9}, result: result, ended: time.Now(), done: make(chan struct{}),
@@ -50,21 +50,21 @@ func TestRewindGuardKeepsDoubtfulData(t *testing.T) {
 			t.Fatalf("%s: %+v, %v, want %q", when, got, err, want)
 		}
 	}
-	expect("without damage", forkResult{}, keep.Rewind)
+	expect("without damage", forkResult{}, datasafety.Rewind)
 	expect("with a silent primary", forkResult{silence: node.ErrUnresponsive}, "")
 
 	setPrimaryData(api.DataState{Damage: []datacheck.Finding{{Node: primary.Name, Fault: datacheck.MissingFile}}})
-	expect("with a damaged primary", forkResult{}, keep.Stay)
+	expect("with a damaged primary", forkResult{}, datasafety.Stay)
 	setPrimaryData(api.DataState{})
-	expect("after its repair", forkResult{}, keep.MoveAside)
+	expect("after its repair", forkResult{}, datasafety.MoveAside)
 
 	must.Succeed(t, os.WriteFile(heldFile(n), nil, 0o600))
-	expect("with an unreadable record", forkResult{}, keep.MoveAside)
+	expect("with an unreadable record", forkResult{}, datasafety.MoveAside)
 	must.Succeed(t, os.WriteFile(heldFile(n), []byte(`{"timeline":7}`), 0o600))
-	expect("with the record of an earlier copy", forkResult{}, keep.Rewind)
-	expect("with a comparison that has failed", forkResult{failure: errors.New("no session")}, keep.MoveAside)
-	expect("with a copied database", forkResult{againstRewind: "a copy"}, keep.Replace)
-	expect("when a later comparison succeeds", forkResult{}, keep.Rewind)
+	expect("with the record of an earlier copy", forkResult{}, datasafety.Rewind)
+	expect("with a comparison that has failed", forkResult{failure: errors.New("no session")}, datasafety.MoveAside)
+	expect("with a copied database", forkResult{againstRewind: "a copy"}, datasafety.Replace)
+	expect("when a later comparison succeeds", forkResult{}, datasafety.Rewind)
 
 	checksumsTask.Register(n, func(context.Context, node.None) (bool, error) { return false, errors.New("no pg_controldata") })
 	expect("with unknown checksums", forkResult{}, "")

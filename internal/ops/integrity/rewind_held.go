@@ -11,7 +11,7 @@ import (
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/schedule"
 	"pgha/internal/node"
-	"pgha/internal/node/keep"
+	"pgha/internal/node/datasafety"
 )
 
 // heldData identifies data that may have rows which the primary lacks. A repair of the primary does not prove that they are back.
@@ -51,8 +51,8 @@ func RestoreHoldJob(n *node.Node) schedule.Job {
 		if w.Restoring == nil || w.Restoring.Serves || w.Restoring.Node == n.Config.Name {
 			return false
 		}
-		facts := keep.Facts{Occasion: keep.Revert, Node: n.Config.Name, Primary: w.Restoring.Node, PrimaryData: w.Data[w.Restoring.Node]}
-		return keep.Decide(facts).Action == keep.MoveAside
+		facts := datasafety.Facts{Occasion: datasafety.Revert, Node: n.Config.Name, Primary: w.Restoring.Node, PrimaryData: w.Data[w.Restoring.Node]}
+		return datasafety.Decide(facts).Action == datasafety.MoveAside
 	}
 	return schedule.Job{
 		Name: "keep the data during a restore", While: mustKeep, Every: time.Minute,

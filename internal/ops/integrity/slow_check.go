@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"pgha/internal/node/keep"
+	"pgha/internal/node/datasafety"
 )
 
 const (
@@ -29,7 +29,7 @@ type checkRun[Question comparable, Result any] struct {
 	result Result
 }
 
-// await returns the result of check, or [keep.ErrChecking]. It returns each result only once.
+// await returns the result of check, or [datasafety.ErrChecking]. It returns each result only once.
 func (s *slowCheck[Question, Result]) await(ctx context.Context, q Question, check func(context.Context) Result) (none Result, _ error) {
 	if s.running != nil && (s.running.question != q || s.running.isOutdated()) {
 		s.running.cancel()
@@ -49,7 +49,7 @@ func (s *slowCheck[Question, Result]) await(ctx context.Context, q Question, che
 	select {
 	case <-s.running.done:
 	case <-time.After(answerTime):
-		return none, keep.ErrChecking
+		return none, datasafety.ErrChecking
 	}
 	result := s.running.result
 	s.running = nil

@@ -13,7 +13,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
-	"pgha/internal/node/keep"
+	"pgha/internal/node/datasafety"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
@@ -209,7 +209,7 @@ func decideFinish(state upgradeState, serving string, data api.DataState) error 
 		return cluster.Errorf(cluster.CodeConflict, "the data of PostgreSQL %d is kept, because without a primary that of %d cannot be "+
 			"checked: follow pgha status, and then repeat the command", state.From, state.To)
 	}
-	return keep.Decide(keep.Facts{Occasion: keep.Cleanup, Node: state.RollbackNode, Primary: serving, PrimaryData: data}).Refusal()
+	return datasafety.Decide(datasafety.Facts{Occasion: datasafety.Cleanup, Node: state.RollbackNode, Primary: serving, PrimaryData: data}).Refusal()
 }
 
 // decideRollback refuses a rollback if a node could not clone the old data. The holder of [decideHolder] also retains the new version's

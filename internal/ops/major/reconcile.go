@@ -17,7 +17,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
-	"pgha/internal/node/keep"
+	"pgha/internal/node/datasafety"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgtool"
 )
@@ -175,15 +175,15 @@ func (u *Upgrader) retireNewData(state upgradeState, data, old string) error {
 	if state.KeepAll && mayHaveRows(data) {
 		holder = u.n.Config.Name
 	}
-	verdict := keep.Decide(keep.Facts{
-		Occasion: keep.Revert, Node: u.n.Config.Name, Discard: state.Discard, Primary: holder, PrimaryData: u.n.World().Data[holder],
+	verdict := datasafety.Decide(datasafety.Facts{
+		Occasion: datasafety.Revert, Node: u.n.Config.Name, Discard: state.Discard, Primary: holder, PrimaryData: u.n.World().Data[holder],
 	})
 	switch _, err := os.Lstat(data); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
 		return fmt.Errorf("check the data of PostgreSQL %d: %w", state.To, err)
-	case verdict.Action == keep.Delete:
+	case verdict.Action == datasafety.Delete:
 		if err := u.removeDataDir(data); err != nil {
 			return fmt.Errorf("remove the data of PostgreSQL %d: %w", state.To, err)
 		}

@@ -7,7 +7,7 @@ import (
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
-	"pgha/internal/node/nextstep"
+	"pgha/internal/node/advice"
 )
 
 // leaveObservation is the input to decisions about a departing node.
@@ -78,7 +78,7 @@ func quorumBlocker(o leaveObservation) string {
 
 // evenVotersBlocker returns a refusal reason if an even number of voters would remain, or "".
 func evenVotersBlocker(o leaveObservation) string {
-	if !o.voter || o.allowEven || !nextstep.LeavesEvenVoters(o.voters, o.learners) {
+	if !o.voter || o.allowEven || !advice.LeavesEvenVoters(o.voters, o.learners) {
 		return ""
 	}
 	alternatives := "replace the node with pgha member replace, add one first (pgha token create, or --witness), or "

@@ -14,7 +14,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 )
 
 // In each case, something changes once a minute for ten minutes, and then nothing does.
@@ -35,7 +35,7 @@ func TestMoveWaitsOnlyWhileTargetAdvances(t *testing.T) {
 			n.SetWorld(node.World{Members: []cluster.Member{{Name: "n1", Role: cluster.RoleData}}})
 			n.Attach(node.Host{Status: func(context.Context) api.Status {
 				minutes := int64(min(time.Since(start), changesFor) / time.Minute)
-				n.SetWork(pgwork.Work{Kind: pgwork.Recovery, Steps: uint64(minutes * c.workSteps)})
+				n.SetWork(pgprogress.Work{Kind: pgprogress.Recovery, Steps: uint64(minutes * c.workSteps)})
 				return api.Status{Members: []api.MemberStatus{{Name: "n1", LagBytes: 1<<40 + minutes*c.lagChange}}}
 			}})
 			operation, cancel := stall.WithLimit(t.Context(), 2*moveStallLimit)

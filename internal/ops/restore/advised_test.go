@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/node/nextstep"
+	"pgha/internal/node/advice"
 	"pgha/tests/recoverymodel"
 )
 
@@ -18,7 +18,7 @@ func TestAdvisedRestoreIsAccepted(t *testing.T) {
 		if err != nil || !isAsAdvised || reports[rescue.Node].Repository.State != api.RepositoryRestorable {
 			t.Fatalf("%+v: %+v, %v", a, rescue, err)
 		}
-		rescue.newerCopies = nextstep.DescribeNewerCopies(a.State.Status(a.Node).Members, rescue.Node, rescue.Reach)
+		rescue.newerCopies = advice.DescribeNewerCopies(a.State.Status(a.Node).Members, rescue.Node, rescue.Reach)
 		op := operation{Rescue: &rescue, Target: Target{ArchiveEnd: true}}
 		if err := op.checkKnownLoss(strings.HasSuffix(a.Command, " --allow-data-loss")); err != nil {
 			t.Fatalf("%+v: %v", a, err)

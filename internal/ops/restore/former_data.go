@@ -16,7 +16,7 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/schedule"
 	"pgha/internal/model/clocks"
-	"pgha/internal/node/keep"
+	"pgha/internal/node/datasafety"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgtool"
 )
@@ -159,8 +159,8 @@ func (m *Manager) expireFormerData(ctx context.Context, watch *formerDataWatch) 
 	}
 	dir := filepath.Join(parent, filepath.Base(name))
 	primary := cmp.Or(m.n.World().View.Leader, m.n.Config.Name)
-	facts := keep.Facts{Occasion: keep.Cleanup, Node: dir, Primary: primary, PrimaryData: m.n.World().Data[primary]}
-	if err := keep.Decide(facts).Refusal(); err != nil {
+	facts := datasafety.Facts{Occasion: datasafety.Cleanup, Node: dir, Primary: primary, PrimaryData: m.n.World().Data[primary]}
+	if err := datasafety.Decide(facts).Refusal(); err != nil {
 		return err
 	}
 	if pids, err := pgtool.Processes(dir); err != nil || len(pids) > 0 {

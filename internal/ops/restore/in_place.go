@@ -17,7 +17,7 @@ import (
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
-	"pgha/internal/node/nextstep"
+	"pgha/internal/node/advice"
 	"pgha/internal/ops"
 	"pgha/internal/ops/restore/external"
 	"pgha/internal/ops/switchover"
@@ -437,7 +437,7 @@ func (m *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 				result, err = SwapTask.RunOn(ctx, n, member, node.None{})
 			}
 			if err != nil {
-				run.IfAborted("%s", op.recoveryAdvice(nextstep.RemoveCommand(n.Status(ctx).Members, op.Node)))
+				run.IfAborted("%s", op.recoveryAdvice(advice.RemoveCommand(n.Status(ctx).Members, op.Node)))
 				return out, wrapNodeError(op.Node, err)
 			}
 			fork, former := op.forkTo(result.Timeline)

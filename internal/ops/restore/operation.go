@@ -7,7 +7,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node/nextstep"
+	"pgha/internal/node/advice"
 )
 
 // phase is a stage of an in-place restore. Each phase is stored before its work begins, and that work is idempotent.
@@ -184,7 +184,7 @@ func decideStep(req request) (step, error) {
 	case len(req.unreachable) > 0:
 		return "", cluster.Errorf(cluster.CodeUnavailable, "%s does not answer, and must not return later with its newer data: "+
 			"start it, or %s",
-			req.unreachable[0], nextstep.RemoveCommand(req.members, req.unreachable[0]))
+			req.unreachable[0], advice.RemoveCommand(req.members, req.unreachable[0]))
 	case req.leader == "" && !req.undo && req.gateOwner == "":
 		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary now, and the last one is unknown: see pgha status")
 	}

@@ -12,7 +12,7 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node/keep"
+	"pgha/internal/node/datasafety"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgtool"
 )
@@ -49,7 +49,7 @@ func (m *Manager) checkOverwrite(ctx context.Context, op operation, control pgto
 
 // overwrite restores the target over this node's data. It resumes after an interruption.
 func (m *Manager) overwrite(ctx context.Context, op operation) (out Result, err error) {
-	if keep.Decide(keep.Facts{Occasion: keep.Revert, Node: op.Node, Primary: op.Node, Discard: op.Discard}).Action != keep.Delete {
+	if datasafety.Decide(datasafety.Facts{Occasion: datasafety.Revert, Node: op.Node, Primary: op.Node, Discard: op.Discard}).Action != datasafety.Delete {
 		return out, fmt.Errorf("the data of %s is overwritten only with --discard", op.Node)
 	}
 	m.downtime.Stopping.Lock() // keep Reconcile from stopping the recovering server

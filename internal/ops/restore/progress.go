@@ -9,7 +9,7 @@ import (
 
 	"pgha/internal/base/procstat"
 	"pgha/internal/base/stall"
-	"pgha/internal/pg/pgwork"
+	"pgha/internal/pg/pgprogress"
 	"pgha/internal/pg/postgres/tablerestore"
 )
 
@@ -19,7 +19,7 @@ const stallLimit = time.Hour
 // whileWorking calls wait, and ends it when the server's recovery or shutdown stalls.
 func (s *scratchServer) whileWorking(ctx context.Context, wait func(context.Context) error) error {
 	return stall.Run(ctx, stallLimit, func(ctx context.Context) error {
-		defer stall.Watch(ctx, pgwork.Probe(s.dataDir()))()
+		defer stall.Watch(ctx, pgprogress.Probe(s.dataDir()))()
 		return wait(ctx)
 	})
 }

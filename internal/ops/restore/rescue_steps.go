@@ -12,7 +12,7 @@ import (
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
-	"pgha/internal/node/nextstep"
+	"pgha/internal/node/advice"
 	"pgha/internal/pg/patroni"
 )
 
@@ -109,7 +109,7 @@ func (op *operation) makeRescue(ctx context.Context, n *node.Node, o Outage) err
 		highest += patroni.UnrecordedPromotions
 	}
 	rescue.Traces = tracesOf(l)
-	rescue.newerCopies = nextstep.DescribeNewerCopies(n.Status(ctx).Members, rescue.Node, rescue.Reach)
+	rescue.newerCopies = advice.DescribeNewerCopies(n.Status(ctx).Members, rescue.Node, rescue.Reach)
 	op.Rescue, op.Node = &rescue, rescue.Node
 	op.ReservedTimeline = uint32(highest)
 	return nil

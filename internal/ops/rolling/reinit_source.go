@@ -8,17 +8,17 @@ import (
 	"pgha/internal/base/pgdata"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
-	"pgha/internal/node/keep"
+	"pgha/internal/node/datasafety"
 	"pgha/internal/ops"
 	"pgha/internal/ops/integrity"
 	"pgha/internal/ops/switchover"
 )
 
 // askToReplace returns the verdict on the data of the requested node.
-func askToReplace(o switchover.Observation, primary api.DataState, req api.ReinitRequest) keep.Verdict {
+func askToReplace(o switchover.Observation, primary api.DataState, req api.ReinitRequest) datasafety.Verdict {
 	m, _ := o.Member(req.Node)
-	return keep.Decide(keep.Facts{
-		Occasion: keep.Reinit, Node: req.Node, Primary: o.Leader, PrimaryData: primary, Discard: req.Discard, Ahead: m.Ahead,
+	return datasafety.Decide(datasafety.Facts{
+		Occasion: datasafety.Reinit, Node: req.Node, Primary: o.Leader, PrimaryData: primary, Discard: req.Discard, Ahead: m.Ahead,
 		Broken: m.DataDir.State == api.DataDirBroken,
 	})
 }

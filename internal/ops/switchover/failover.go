@@ -15,7 +15,7 @@ import (
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
-	"pgha/internal/node/nextstep"
+	"pgha/internal/node/advice"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
 )
@@ -118,7 +118,7 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Failove
 	c := all[i]
 	plan.Promotes, plan.Alternative = c, analysis.Alternative(c.Name)
 	if c.Loss != "" {
-		plan.NewerCopies = nextstep.DescribeNewerCopies(o.members, c.Name, gate.Position{Timeline: c.Timeline, LSN: c.LSN})
+		plan.NewerCopies = advice.DescribeNewerCopies(o.members, c.Name, gate.Position{Timeline: c.Timeline, LSN: c.LSN})
 	}
 	switch {
 	case c.Unfit != "" && req.Target != "":
@@ -246,7 +246,7 @@ func waitFenced(ctx context.Context, n *node.Node, steps ops.Steps) (l node.Lead
 			return l, l.Record.Owner, nil
 		}
 		if l.Record.IsSealed() {
-			return l, "", cluster.Errorf(cluster.CodeConflict, "%s", nextstep.DescribeSeal(l.Record.Owner))
+			return l, "", cluster.Errorf(cluster.CodeConflict, "%s", advice.DescribeSeal(l.Record.Owner))
 		}
 		fenceDelay := l.Record.Promise() + gate.Margin(l.Record.Promise())
 		if time.Since(start) >= fenceDelay {

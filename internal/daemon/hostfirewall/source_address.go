@@ -1,0 +1,35 @@
+package hostfirewall
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/host/srcroute"
+)
+
+// sourceCheckInterval is how long new connections may leave from an address that the host has just been given.
+const sourceCheckInterval = 2 * time.Second
+
+// RouteFromOwnAddress makes all programs connect to present and former members from the address that those admit. It does not depend on
+// this node's firewall mode.
+func (f *Firewall) RouteFromOwnAddress(ctx context.Context) {
+	own, w := f.n.Config.Address, f.n.World()
+	peers := slices.Concat(memberAddrs(w, own, f.n.State.InitialCluster), formerAddrs(w, f.former()))
+	ports := firewallPorts(f.n.Config.Ports).Numbers()
+	for _, m := range w.Members {
+		ports = append(ports, firewallPorts(m.Ports).Numbers()...)
+	}
+	err := srcroute.Sync(own, peers, ports)
+	if err != nil {
+		err = fmt.Errorf("%w; the other members accept only %s: add src %[2]s to this host's routes to them", err, own)
+	}
+	f.n.ProblemContext(ctx, api.CodeSourceAddress, err)
+}
+
+func (f *Firewall) runSourceCheck(ctx context.Context) error {
+	f.RouteFromOwnAddress(ctx)
+	return nil
+}
