@@ -3,7 +3,7 @@
 // and peers. The API's types are in package api, the settings in config, and host setup in install.
 //
 // A [node.Node] holds the state that all components share, and a [Daemon] adds everything that runs on the host. Each subject has its
-// own package, which receives its dependencies as a Host, declares itself as an [ops.Feature], and does not import daemon. This
+// own package, which receives its dependencies as a Deps struct, declares itself as an [ops.Feature], and does not import daemon. This
 // package creates the components, lists their features, and runs the reconcile passes.
 //
 // Invariants:

@@ -78,7 +78,7 @@ func newOperationRig(t *testing.T, etcd *clientv3.Client, spec ops.Spec, request
 }
 
 func (r *operationRig) startDaemon() {
-	r.n = node.New(config.Paths{Lib: r.t.TempDir()}, config.File{Name: "n1", Role: cluster.RoleData}, r.state, discardLog(), node.Host{})
+	r.n = node.New(config.Paths{Lib: r.t.TempDir()}, config.File{Name: "n1", Role: cluster.RoleData}, r.state, discardLog(), node.Deps{})
 	r.n.EncryptionKey = &cluster.SealingKey{}
 	r.n.SetEtcd(r.etcd, nil)
 	r.n.SetWorld(node.World{Revision: math.MaxInt64}) // no reconcile pass runs

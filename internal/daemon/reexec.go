@@ -18,9 +18,9 @@ import (
 // installed version started.
 const reexecWatchdogTimeout = 30 * time.Second
 
-// upgradeHost returns the dependencies of upgrades of the pgha binary.
-func (d *Daemon) upgradeHost() upgrade.Host {
-	return upgrade.Host{
+// upgradeDeps returns the dependencies of upgrades of the pgha binary.
+func (d *Daemon) upgradeDeps() upgrade.Deps {
+	return upgrade.Deps{
 		Foreground: d.opts.Foreground, Holds: &d.holds,
 		Programs: d.programs, Watcher: d.watcher,
 		Gate: func(ctx context.Context) *api.GateReport {

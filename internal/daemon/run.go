@@ -39,7 +39,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 	d.firewall.Reconcile(ctx)
 	d.firewall.RouteFromOwnAddress(ctx)
 	if d.Config.Role == cluster.RoleData {
-		err = d.keeper.Install(ctx, gatekeeper.Host{
+		err = d.keeper.Install(ctx, gatekeeper.Deps{
 			Log: d.opts.Log, Owners: d.owners, Watcher: d.watcher, Programs: d.programs, Holds: &d.holds,
 			BeforePromote: d.backups.RearchiveBeforePromotion, BeforeStop: d.backups.UnblockShutdown,
 			WasReplica: d.image.Replica, DistrustReason: d.etcd.DistrustReason(), EtcdBlocker: d.etcd.PromotionBlocker,

@@ -19,9 +19,9 @@ func (d *Daemon) selfFenceFeature() ops.Feature {
 	}
 }
 
-// selfFenceHost returns the hooks that take this node out of service.
-func (d *Daemon) selfFenceHost() selffence.Host {
-	return selffence.Host{
+// selfFenceDeps returns the hooks that take this node out of service.
+func (d *Daemon) selfFenceDeps() selffence.Deps {
+	return selffence.Deps{
 		Holds: &d.holds, Programs: d.programs, Position: d.walPosition,
 		FenceGate: d.keeper.Fence, SupersedeGate: d.keeper.SetSuperseded,
 		StopEtcd: func() {

@@ -15,7 +15,7 @@ import (
 )
 
 func newClaimant() *Node {
-	return New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), Host{})
+	return New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), Deps{})
 }
 
 func TestOnlyScratchIsGivenUp(t *testing.T) {

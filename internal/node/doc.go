@@ -1,6 +1,6 @@
 // Package node holds the state and clients that all components and operations of the daemon share. A [Node] caches the cluster
 // state from the last reconcile pass, connects to the other members and their Patroni and PostgreSQL, and records events and
-// problems. The daemon supplies its callbacks as a [Host].
+// problems. The daemon supplies its callbacks as a [Deps].
 //
 // Invariants:
 //

@@ -175,7 +175,7 @@ func (n *Node) pruneEvents(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, eventTimeout)
 	defer cancel()
-	if st, err := n.host.Etcd(ctx); err != nil || !st.IsLeader {
+	if st, err := n.deps.Etcd(ctx); err != nil || !st.IsLeader {
 		return err
 	}
 	r, err := c.Get(ctx, n.eventDir(), clientv3.WithPrefix(), clientv3.WithCountOnly(), clientv3.WithSerializable())

@@ -58,7 +58,7 @@ func TestEvaluateCoverage(t *testing.T) {
 }
 
 func TestRewritingKnownStateClearsProblem(t *testing.T) {
-	n := New(config.Paths{Lib: t.TempDir()}, config.File{}, config.State{}, discardLog(), Host{})
+	n := New(config.Paths{Lib: t.TempDir()}, config.File{}, config.State{}, discardLog(), Deps{})
 	if err := os.WriteFile(n.Paths.Known(), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +77,7 @@ func TestKnownStateSavedLessOftenWhenIdle(t *testing.T) {
 		written  bool
 	}{{0, 2, false}, {2 * knownSaveInterval, 2, true}, {2 * knownSaveInterval, 1, false}, {knownIdleSaveInterval, 1, true}} {
 		synctest.Test(t, func(t *testing.T) {
-			n := New(config.Paths{Lib: t.TempDir()}, config.File{}, config.State{}, discardLog(), Host{})
+			n := New(config.Paths{Lib: t.TempDir()}, config.File{}, config.State{}, discardLog(), Deps{})
 			first := n.RecordKnownState(World{}, nil, 1, 1)
 			time.Sleep(c.age)
 			if err := errors.Join(first, n.RecordKnownState(World{}, nil, 2, c.position), n.LoadKnownState()); err != nil {
@@ -92,13 +92,13 @@ func TestKnownStateSavedLessOftenWhenIdle(t *testing.T) {
 
 func TestSeenRepositoryLastsUntilPrimaryWrites(t *testing.T) {
 	paths := config.Paths{Lib: t.TempDir()}
-	n := New(paths, config.File{}, config.State{}, discardLog(), Host{})
+	n := New(paths, config.File{}, config.State{}, discardLog(), Deps{})
 	seen := api.Repository{State: api.RepositoryRestorable, Timeline: 1, LSN: 5}
 	n.Peers.RecordReports(map[string]api.Report{"n1": {Repository: seen}})
 	n.Peers.RecordReports(map[string]api.Report{"n1": {}}) // it is shutting down
 	must.Succeed(t, n.RecordKnownState(World{}, nil, 1, 0))
 
-	restarted := New(paths, config.File{}, config.State{}, discardLog(), Host{})
+	restarted := New(paths, config.File{}, config.State{}, discardLog(), Deps{})
 	must.Succeed(t, restarted.LoadKnownState())
 	var w World
 	for _, want := range []api.Repository{seen, {}} {

@@ -18,7 +18,7 @@ import (
 
 // newNode returns a Node with no running components.
 func newNode(name string) *Node {
-	return New(config.Paths{}, config.File{Name: name}, config.State{}, discardLog(), Host{})
+	return New(config.Paths{}, config.File{Name: name}, config.State{}, discardLog(), Deps{})
 }
 
 // A reconcile pass that read the member list before a member was admitted must not block that member in the firewall again.

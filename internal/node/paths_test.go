@@ -11,8 +11,8 @@ import (
 )
 
 func newTestPeers() *Peers {
-	var host Host
-	return &New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), host).Peers
+	var deps Deps
+	return &New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), deps).Peers
 }
 
 // The members notice a stop or a start at different times, which must not look like a broken path.

@@ -171,7 +171,7 @@ func (p *Peers) fetchAll(
 			r, err := fetch(traced, m)
 			if err != nil {
 				if errors.Is(err, cluster.ErrNoMember) {
-					p.n.host.OnNotMember()
+					p.n.deps.OnNotMember()
 				}
 				p.probeClock(ctx, m, err)
 				return // recorded as unreachable below

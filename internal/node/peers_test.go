@@ -25,7 +25,7 @@ func TestCallOverClosedConnection(t *testing.T) {
 		}
 	}))
 	defer member.Close()
-	n := New(config.Paths{}, config.File{Name: "n1"}, config.State{}, discardLog(), Host{})
+	n := New(config.Paths{}, config.File{Name: "n1"}, config.State{}, discardLog(), Deps{})
 	n.Peers.initClient()
 	transport, ok := n.Peers.Client.Transport.(retryTransport)
 	if !ok {
@@ -53,7 +53,7 @@ func TestCallOverClosedConnection(t *testing.T) {
 }
 
 func TestRecordReportsTracksLastEtcdLeader(t *testing.T) {
-	p := &New(config.Paths{}, config.File{Name: "n1"}, config.State{}, discardLog(), Host{}).Peers
+	p := &New(config.Paths{}, config.File{Name: "n1"}, config.State{}, discardLog(), Deps{}).Peers
 	for i, hasLeader := range []bool{false, true, false, false} {
 		reports := map[string]api.Report{"n2": {At: time.Unix(int64(i), 0), Etcd: api.EtcdReport{HasLeader: hasLeader}}}
 		p.RecordReports(reports)

@@ -13,7 +13,7 @@ import (
 
 func TestMemberCacheRoundTrip(t *testing.T) {
 	p := config.Paths{Lib: t.TempDir()}
-	n := New(p, config.File{}, config.State{}, discardLog(), Host{})
+	n := New(p, config.File{}, config.State{}, discardLog(), Deps{})
 	n.LoadMemberCache()
 	if len(n.World().Members)+len(n.Problems()) > 0 {
 		t.Errorf("without a cache: %+v, %v", n.World(), n.Problems())

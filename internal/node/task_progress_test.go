@@ -17,7 +17,7 @@ func TestProgressOfTaskReachesCaller(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	seen := make(chan struct{})
-	n := New(config.Paths{}, config.File{Name: "n1"}, config.State{}, discardLog(), Host{})
+	n := New(config.Paths{}, config.File{Name: "n1"}, config.State{}, discardLog(), Deps{})
 	Task[None, string]{Name: "work", RunsOnWitness: true}.Register(n, func(ctx context.Context, _ None) (string, error) {
 		stall.Advance(ctx)
 		select {

@@ -57,7 +57,7 @@ func TestTaskAbandonsUnresponsiveHost(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				start := time.Now()
-				n := New(config.Paths{}, config.File{Name: "n2"}, config.State{}, discardLog(), Host{})
+				n := New(config.Paths{}, config.File{Name: "n2"}, config.State{}, discardLog(), Deps{})
 				n.Peers.Client = &http.Client{Transport: slowPeer{start.Add(c.from), start.Add(c.from + c.outage)}}
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
 				defer cancel()

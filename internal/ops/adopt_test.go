@@ -71,7 +71,7 @@ func adoptionRigs(t *testing.T) func(*testing.T) *adoptionRig {
 	return func(t *testing.T) *adoptionRig {
 		clusters++
 		n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{ClusterID: fmt.Sprint("c", clusters)},
-			slog.New(slog.DiscardHandler), node.Host{})
+			slog.New(slog.DiscardHandler), node.Deps{})
 		n.SetEtcd(c, cluster.NewStore(c, n.State.ClusterID))
 		n.EncryptionKey, n.Peers.Client = new(cluster.SealingKey), &http.Client{Transport: silentPeers{}}
 		kv.fails = nil

@@ -29,7 +29,7 @@ func TestOperationEndsAtStallOrTimeout(t *testing.T) {
 		"stuck with a timeout": {Quick(Spec{}), time.Hour, 0, time.Hour, errTimeout},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+			n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 			start := time.Now()
 			ctx, cancel := NewRunner(n, nil).limit(t.Context(), c.spec, c.timeout)
 			defer cancel()

@@ -53,7 +53,7 @@ func TestStoredStateSurvivesLostResponse(t *testing.T) {
 	})
 	lossy := &lossyKV{KV: c.KV}
 	c.KV = lossy
-	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
+	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Deps{})
 	n.SetEtcd(c, cluster.NewStore(c, n.State.ClusterID))
 	state := NewStoredState[string](n, "way", "the way")
 	ctx := t.Context()

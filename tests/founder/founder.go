@@ -18,7 +18,7 @@ import (
 var Settings = cluster.Settings{Profile: "fast", ClientNets: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}
 
 // New creates node n1 of cluster "main" in a temporary directory, with its certificates and the encryption key for the cluster's secrets.
-func New(t testing.TB, host node.Host) *node.Node {
+func New(t testing.TB, deps node.Deps) *node.Node {
 	t.Helper()
 	dir := t.TempDir()
 	p := config.Paths{Etc: filepath.Join(dir, "etc"), Lib: filepath.Join(dir, "lib"),
@@ -30,18 +30,18 @@ func New(t testing.TB, host node.Host) *node.Node {
 	if _, err := install.PrepareInit(t.Context(), p, cfg, Settings, nil, nil); err != nil {
 		t.Fatal(err)
 	}
-	return Load(t, p, host)
+	return Load(t, p, deps)
 }
 
 // Load loads a data node from existing files.
-func Load(t testing.TB, p config.Paths, host node.Host) *node.Node {
+func Load(t testing.TB, p config.Paths, deps node.Deps) *node.Node {
 	t.Helper()
 	state, cfg, err := config.LoadNode(p)
 	if err != nil {
 		t.Fatal(err)
 	}
 	log := slog.New(slog.DiscardHandler)
-	n := node.New(p, cfg, state, log, host)
+	n := node.New(p, cfg, state, log, deps)
 	owners, err := install.LookupOwners(cfg.Role)
 	if err != nil {
 		t.Fatal(err)

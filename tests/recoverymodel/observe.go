@@ -139,7 +139,7 @@ func (s State) evaluate(name string, reports map[string]api.Report) api.Status {
 		return status, nil
 	}
 	file := config.File{Name: name, Address: netip.MustParseAddr("127.0.0.1")}
-	host := node.Host{Etcd: etcdStatus, Generation: func() uint64 { return 1 }}
-	n := node.New(config.Paths{}, file, config.State{}, slog.New(slog.DiscardHandler), host)
+	deps := node.Deps{Etcd: etcdStatus, Generation: func() uint64 { return 1 }}
+	n := node.New(config.Paths{}, file, config.State{}, slog.New(slog.DiscardHandler), deps)
 	return health.Evaluate(context.Background(), n, w, reports)
 }

@@ -50,7 +50,7 @@ func (m *Manager) prefetchJob() schedule.Job {
 }
 
 func (m *Manager) sendsCopy() bool {
-	return slices.ContainsFunc(m.host.Watcher.Latest().Replicas, func(r postgres.Replica) bool { return r.State == "backup" })
+	return slices.ContainsFunc(m.deps.Watcher.Latest().Replicas, func(r postgres.Replica) bool { return r.State == "backup" })
 }
 
 func (m *Manager) findCopySender(ctx context.Context) (pid int) {

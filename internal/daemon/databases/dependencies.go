@@ -53,7 +53,7 @@ func (d *dependencyMonitor) report(ctx context.Context, in postgres.Inspection) 
 	maps.Copy(d.peerPackages, d.m.peerPackages())
 	missing := missingDependencies(d.m.n.Config.Name, found, d.peerPackages)
 	d.m.mu.Lock()
-	d.m.deps = dependencyState{missing: missing, packages: maps.Clone(d.packages), unlogged: found.Unlogged,
+	d.m.dependencies = dependencyState{missing: missing, packages: maps.Clone(d.packages), unlogged: found.Unlogged,
 		unscanned: found.Unscanned, unresponsive: found.Unresponsive, libraries: usedLibraries(found)}
 	d.m.mu.Unlock()
 	d.m.reportMissing(ctx, missing, d.reported)
@@ -77,7 +77,7 @@ func (m *Manager) DependencyProblemKeys() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	keys := []string{problemMoreMissing}
-	for _, l := range m.deps.missing {
+	for _, l := range m.dependencies.missing {
 		keys = append(keys, l.What)
 	}
 	return keys

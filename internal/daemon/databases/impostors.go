@@ -21,7 +21,7 @@ const impostorProblemTTL = time.Minute
 // that name, and would accept their acknowledgment of a synchronous commit.
 func (m *Manager) watchImpostors(ctx context.Context) {
 	last := time.Duration(0)
-	m.host.Watcher.Follow(ctx, func(p postgres.Probe) { last = m.terminateImpostor(ctx, p, last) })
+	m.deps.Watcher.Follow(ctx, func(p postgres.Probe) { last = m.terminateImpostor(ctx, p, last) })
 }
 
 // terminateImpostor terminates an impostor that p shows. It takes and returns the probe time of the last termination.

@@ -47,7 +47,7 @@ func (m *Manager) inspectionJob() schedule.Job {
 func (m *Manager) inspectSooner() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.deps.missing) > 0 || m.deps.unscanned > 0 {
+	if len(m.dependencies.missing) > 0 || m.dependencies.unscanned > 0 {
 		return urgentInspectionInterval
 	}
 	return 0

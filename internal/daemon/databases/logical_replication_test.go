@@ -88,7 +88,7 @@ func TestFindImpostor(t *testing.T) {
 
 // The next primary retries a failed slot update. A replica would report the failure forever.
 func TestFormerPrimaryClearsSlotProblem(t *testing.T) {
-	d := New(node.New(config.Paths{}, config.File{Name: "n2"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{}), Host{})
+	d := New(node.New(config.Paths{}, config.File{Name: "n2"}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{}), Deps{})
 	d.n.SetWorld(node.World{ViewFresh: true, View: patroni.ClusterView{Config: map[string]any{}}})
 	d.n.Problem(api.CodeClientSlots, errors.New("Patroni does not answer"))
 	d.syncLogicalSlots(t.Context(), nil, nil, false)

@@ -39,7 +39,7 @@ type flushSample struct {
 func (m *Manager) ServeFlushPosition(w http.ResponseWriter, r *http.Request) {
 	if m != nil { // nil on a witness
 		l, err := m.n.Leadership(r.Context())
-		if p := m.host.Watcher.ProbeNow(r.Context()); err == nil && l.Serving() == m.n.Config.Name && p.FlushLSN != 0 {
+		if p := m.deps.Watcher.ProbeNow(r.Context()); err == nil && l.Serving() == m.n.Config.Name && p.FlushLSN != 0 {
 			api.Reply(w, flushSample{SystemID: patroni.SystemID(m.n.Config.Postgres.DataDir), Timeline: p.Timeline, LSN: p.FlushLSN}, nil)
 			return
 		}
@@ -96,7 +96,7 @@ func (t *recoveryPointTracker) advance(ctx context.Context) error {
 	if !t.loaded {
 		t.load()
 	}
-	w, self, previous := m.n.World(), m.n.Config.Name, m.host.Watcher.Latest()
+	w, self, previous := m.n.World(), m.n.Config.Name, m.deps.Watcher.Latest()
 	primary, err := m.n.Member(w.View.Leader)
 	switch {
 	case err != nil: // without a primary, the earlier samples can still be reached
@@ -109,7 +109,7 @@ func (t *recoveryPointTracker) advance(ctx context.Context) error {
 	}
 	if len(t.samples) > 0 {
 		systemID := patroni.SystemID(m.n.Config.Postgres.DataDir)
-		if i := decideRecoveryPoint(t.samples, systemID, previous, m.host.Watcher.ProbeNow(ctx)); i >= 0 {
+		if i := decideRecoveryPoint(t.samples, systemID, previous, m.deps.Watcher.ProbeNow(ctx)); i >= 0 {
 			t.point, t.samples = t.samples[i], t.samples[i+1:]
 		}
 	}
@@ -151,7 +151,7 @@ func (m *Manager) setRecoveryPoint(s flushSample) { m.recoveryPoint.Store(&s) }
 
 // RecoveryPoint returns the value for [api.Report], or zero if there is none.
 func (m *Manager) RecoveryPoint() time.Time {
-	if s := m.recoveryPoint.Load(); s != nil && !s.At.IsZero() && s.isIn(m.n.Config.Postgres.DataDir, m.host.Watcher.Latest()) {
+	if s := m.recoveryPoint.Load(); s != nil && !s.At.IsZero() && s.isIn(m.n.Config.Postgres.DataDir, m.deps.Watcher.Latest()) {
 		now := time.Now()
 		return redate(s.At, now, now.Sub(s.At))
 	}

@@ -29,7 +29,7 @@ func (m *Manager) replacedFilesJob(pending func(context.Context) []api.PendingRe
 	var failure error
 	var next time.Time
 	run := func(ctx context.Context) error {
-		p := m.host.Watcher.Latest()
+		p := m.deps.Watcher.Latest()
 		replaced := slices.ContainsFunc(pending(ctx), func(r api.PendingRestart) bool { return r.Part == api.PartPostgres })
 		if !replaced || p.Started != started {
 			started = p.Started
@@ -66,7 +66,7 @@ func (m *Manager) findUnloadableLibrary(ctx context.Context) (failure, err error
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 	m.mu.Lock()
-	libraries := slices.Concat(serverLibraries, m.deps.libraries)
+	libraries := slices.Concat(serverLibraries, m.dependencies.libraries)
 	m.mu.Unlock()
 	if _, err := c.Exec(ctx, "SET lc_messages = 'C'"); err != nil {
 		return nil, err

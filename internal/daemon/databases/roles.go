@@ -49,7 +49,7 @@ func (m *Manager) rolesJob() schedule.Job {
 
 // reportAsPrimary records the result of a primary's job, unless it failed because the server was stopping, as in a switchover.
 func (m *Manager) reportAsPrimary(ctx context.Context, code api.Code, err error) {
-	if err == nil || m.host.Watcher.ProbeNow(ctx).Kind == postgres.Primary {
+	if err == nil || m.deps.Watcher.ProbeNow(ctx).Kind == postgres.Primary {
 		m.n.ProblemContext(ctx, code, err)
 	}
 }

@@ -16,14 +16,14 @@ func (l *Local) isDataLoss(startErr error) bool {
 	if errors.Is(startErr, embedded.ErrCorrupt) || errors.Is(startErr, embedded.ErrNeedsRejoin) {
 		return true
 	}
-	hasRun := !l.LastKnown().At.IsZero() && l.host.SelfFence.JoinPeer() == ""
+	hasRun := !l.LastKnown().At.IsZero() && l.deps.SelfFence.JoinPeer() == ""
 	_, err := os.Stat(filepath.Join(l.Paths.Etcd(), "member"))
 	return startErr != nil && hasRun && errors.Is(err, fs.ErrNotExist)
 }
 
 // outOfService returns why the member will not run until an operator acts, or "".
 func (l *Local) outOfService() api.Code {
-	if s := l.host.SelfFence.OutOfService(); s != nil {
+	if s := l.deps.SelfFence.OutOfService(); s != nil {
 		return s.Conditions[0].Code
 	}
 	if l.dataLost.Load() {

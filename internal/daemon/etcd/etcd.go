@@ -15,8 +15,8 @@ import (
 	"pgha/internal/node/selffence"
 )
 
-// Host holds what the member needs from the daemon.
-type Host struct {
+// Deps holds what the member needs from the daemon.
+type Deps struct {
 	Log       *slog.Logger // without a "component" attribute
 	Started   time.Time    // when the daemon started
 	SelfFence *selffence.Monitor
@@ -37,7 +37,7 @@ type Host struct {
 // Local is this node's etcd member, whether it runs or not.
 type Local struct {
 	*node.Node
-	host Host
+	deps Deps
 
 	server       atomic.Pointer[embedded.Server] // changed by Publish
 	trust        atomic.Pointer[[]byte]          // the CA certificates that it was started with
@@ -53,14 +53,14 @@ type Local struct {
 }
 
 // New returns the member of n, which is not running yet.
-func New(n *node.Node, host Host) *Local {
-	l := &Local{Node: n, host: host, jobs: make(chan etcdJob)}
+func New(n *node.Node, deps Deps) *Local {
+	l := &Local{Node: n, deps: deps, jobs: make(chan etcdJob)}
 	l.bootstrapped.Store(n.State.Bootstrapped)
 	return l
 }
 
 // Attach sets the dependencies, for a caller that needs l to construct them.
-func (l *Local) Attach(host Host) { l.host = host }
+func (l *Local) Attach(deps Deps) { l.deps = deps }
 
 // Server returns the running member, or nil.
 func (l *Local) Server() *embedded.Server { return l.server.Load() }

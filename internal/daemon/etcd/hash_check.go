@@ -204,8 +204,8 @@ func (l *Local) hasMixedVersions() bool {
 
 // markHashChecked allows PostgreSQL to be promoted on this node.
 func (l *Local) markHashChecked() {
-	if !l.hashChecked.Swap(true) && l.host.Keeper.IsInstalled() {
-		l.host.Keeper.Gate.DeferOwnership("")
+	if !l.hashChecked.Swap(true) && l.deps.Keeper.IsInstalled() {
+		l.deps.Keeper.Gate.DeferOwnership("")
 	}
 }
 
@@ -263,8 +263,8 @@ func (l *Local) setHashMismatch(ctx context.Context, reason string) {
 	l.mu.Lock()
 	l.hashMismatch = reason
 	l.mu.Unlock()
-	if l.host.Keeper.IsInstalled() { // the gate first, because saving may fail
-		l.host.Keeper.Gate.Distrust(reason)
+	if l.deps.Keeper.IsInstalled() { // the gate first, because saving may fail
+		l.deps.Keeper.Gate.Distrust(reason)
 	}
 	var err error
 	if reason != "" {

@@ -61,7 +61,7 @@ func (d *LeaderDuties) runPass(ctx context.Context) error {
 		leader := d.local.World().View.Leader
 		d.local.Pacer.Observe(node.Sample{Leader: leader, Late: !st.HasLeader, Unreachable: d.local.Peers.UnreachableCount()})
 	}
-	d.local.host.OnStatus(st)
+	d.local.deps.OnStatus(st)
 	if !st.HasLeader {
 		return nil
 	}
@@ -274,12 +274,12 @@ func (d *LeaderDuties) PlaceLeader(ctx context.Context, srv *embedded.Server, st
 		SinceLastMove: time.Since(d.lastMove), MinInterval: minLeaderMoveInterval, Damaged: damaged,
 	}
 	o.Reachable, o.Applied = d.memberProgress(st)
-	d.avoidEtcdLeader(&o, st, d.local.host.NextInterrupted())
+	d.avoidEtcdLeader(&o, st, d.local.deps.NextInterrupted())
 	target, reason := embedded.DecideLeaderPlacement(o)
 	if target == 0 || !d.isFollowing(ctx, st, target) {
 		return nil
 	}
-	return d.local.host.UnlessEvicting(func() error {
+	return d.local.deps.UnlessEvicting(func() error {
 		d.lastMove = time.Now()
 		d.local.Log.Info("transferring etcd leadership", "to", fmt.Sprintf("%x", target), "why", reason)
 		return srv.MoveLeader(ctx, target)
@@ -304,7 +304,7 @@ const etcdCatchUpTimeout = 10 * time.Second
 // right after a start: see isFollowing.
 func (l *Local) serveAlive(w http.ResponseWriter, _ *http.Request) {
 	var err error
-	if l.World().ViewReadAt.IsZero() && time.Since(l.host.Started) < etcdCatchUpTimeout {
+	if l.World().ViewReadAt.IsZero() && time.Since(l.deps.Started) < etcdCatchUpTimeout {
 		err = errors.New("pgha has just started on this node")
 	}
 	api.Reply(w, api.AliveAnswer{At: time.Now()}, err)

@@ -32,20 +32,20 @@ const maxLockedAttempts = 3
 // error inside etcd stops the daemon, because etcd's state is then undefined.
 func (l *Local) Run(ctx context.Context) error {
 	fatal := make(chan error, 1)
-	if !l.host.SelfFence.CanStartEtcd(ctx) {
+	if !l.deps.SelfFence.CanStartEtcd(ctx) {
 		l.serveEtcdJobs(ctx)
 	}
 	startFailed, lockedAttempts := false, 0 // attempts count from the last failed start
 	for ctx.Err() == nil {
-		if l.host.SelfFence.Fenced() != nil {
+		if l.deps.SelfFence.Fenced() != nil {
 			l.serveEtcdJobs(ctx)
 			continue
 		}
-		if l.host.SelfFence.Removal() != nil {
+		if l.deps.SelfFence.Removal() != nil {
 			<-ctx.Done()
 			return nil
 		}
-		if g := l.host.SelfFence.Following(); g != nil {
+		if g := l.deps.SelfFence.Following(); g != nil {
 			l.followGeneration(ctx, *g)
 			continue
 		}
@@ -72,7 +72,7 @@ func (l *Local) Run(ctx context.Context) error {
 			l.SetEtcdState(err.Error())
 			l.Problem(api.CodeEtcd, err)
 			if errors.Is(err, embedded.ErrRemoved) {
-				l.host.SelfFence.OnEtcdRemoved(ctx)
+				l.deps.SelfFence.OnEtcdRemoved(ctx)
 			}
 			if !l.waitBeforeEtcdRetry(ctx, etcdRetryDelay) {
 				return nil
@@ -96,14 +96,14 @@ func (l *Local) Run(ctx context.Context) error {
 			job.done <- job.run(ctx)
 			continue
 		}
-		if !l.host.SelfFence.CanServe() || l.host.SelfFence.Following() != nil {
+		if !l.deps.SelfFence.CanServe() || l.deps.SelfFence.Following() != nil {
 			continue // stopped deliberately
 		}
 		l.SetEtcdState(err.Error())
 		l.Problem(api.CodeEtcd, err)
 		if errors.Is(err, embedded.ErrRemoved) {
 			// Retrying cannot help: stay up and report the removal in status.
-			l.host.SelfFence.OnEtcdRemoved(ctx)
+			l.deps.SelfFence.OnEtcdRemoved(ctx)
 			<-ctx.Done()
 			return nil
 		}
@@ -130,7 +130,7 @@ func (l *Local) Publish(srv *embedded.Server) {
 // superviseEtcd waits until the member is ready, then until it stops or must be stopped.
 func (l *Local) superviseEtcd(ctx context.Context, srv *embedded.Server, fatal <-chan error) error {
 	// A removal stops only the published member, and misses one that was still starting.
-	if l.host.SelfFence.Removal() != nil {
+	if l.deps.SelfFence.Removal() != nil {
 		return errors.New("this node was removed")
 	}
 	ready := make(chan error, 1)
@@ -146,10 +146,10 @@ func (l *Local) superviseEtcd(ctx context.Context, srv *embedded.Server, fatal <
 			return fmt.Errorf("%w: %w", errEtcdFatal, err)
 		case job := <-l.jobs:
 			return errEtcdJob{job}
-		case <-l.host.SelfFence.FencedNotify():
+		case <-l.deps.SelfFence.FencedNotify():
 			return errors.New("this node is out of service")
-		case <-l.host.SelfFence.FollowingNotify():
-			if l.host.SelfFence.Following() != nil {
+		case <-l.deps.SelfFence.FollowingNotify():
+			if l.deps.SelfFence.Following() != nil {
 				return errors.New("the cluster has a new generation")
 			}
 		case <-srv.Done():
@@ -204,7 +204,7 @@ func (l *Local) waitEtcdReady(ctx context.Context, srv *embedded.Server) error {
 	l.SetEtcdState(node.EtcdRunning)
 	l.SetWaitReason("reading the cluster's state")
 	l.Wake()
-	l.host.Keeper.WatchEtcd(ctx, srv.Client())
+	l.deps.Keeper.WatchEtcd(ctx, srv.Client())
 	return l.watchKeys(ctx, srv)
 }
 
@@ -226,7 +226,7 @@ func (l *Local) ServerConfig(fatal chan<- error) embedded.Config {
 			}
 		},
 		Due: func(last time.Time) bool { return l.Pacer.IsDue(node.SocketScanInterval, last) },
-		Log: l.host.Log,
+		Log: l.deps.Log,
 	}
 	c.PatroniPrefix = patroni.Prefix(l.Config.Cluster)
 	configureEtcdAuth(&c, pki.Identity{ClusterID: l.State.ClusterID, Node: l.Config.Name, Role: l.Config.Role.Own()})
@@ -235,7 +235,7 @@ func (l *Local) ServerConfig(fatal chan<- error) embedded.Config {
 			c.InitialCluster[m.Name] = m.PeerURL()
 		}
 	}
-	if peer := l.host.SelfFence.JoinPeer(); peer != "" {
+	if peer := l.deps.SelfFence.JoinPeer(); peer != "" {
 		c.InitialCluster = map[string]string{l.Config.Name: c.PeerURL, "new-generation": peer}
 	}
 	if l.Config.Role == cluster.RoleData {
@@ -296,7 +296,7 @@ func hostPort(a netip.Addr, port uint16) string { return netip.AddrPortFrom(a, p
 // followGeneration makes one attempt to join g, while the local etcd member is stopped.
 func (l *Local) followGeneration(ctx context.Context, g selffence.Generation) {
 	l.SetEtcdState("joining a new generation")
-	if err := l.host.Follow(ctx, g); err != nil {
+	if err := l.deps.Follow(ctx, g); err != nil {
 		l.SetEtcdState(err.Error())
 		l.waitBeforeEtcdRetry(ctx, time.Second)
 	}

@@ -21,5 +21,5 @@ func TestDescribeQuorumWait(t *testing.T) {
 }
 
 func newBareLocal() *Local {
-	return New(node.New(config.Paths{}, config.Default(), config.State{}, slog.New(slog.DiscardHandler), node.Host{}), Host{})
+	return New(node.New(config.Paths{}, config.Default(), config.State{}, slog.New(slog.DiscardHandler), node.Deps{}), Deps{})
 }

@@ -39,7 +39,7 @@ func (l *Local) waitBeforeEtcdRetry(ctx context.Context, d time.Duration) bool {
 		return false
 	case job := <-l.jobs:
 		job.done <- job.run(ctx)
-	case <-l.host.SelfFence.FencedNotify():
+	case <-l.deps.SelfFence.FencedNotify():
 	case <-t.C:
 	}
 	return ctx.Err() == nil
@@ -47,7 +47,7 @@ func (l *Local) waitBeforeEtcdRetry(ctx context.Context, d time.Duration) bool {
 
 // serveEtcdJobs runs jobs while the node is fenced, or until ctx ends.
 func (l *Local) serveEtcdJobs(ctx context.Context) {
-	for l.host.SelfFence.Fenced() != nil {
+	for l.deps.SelfFence.Fenced() != nil {
 		select {
 		case <-ctx.Done():
 			return

@@ -134,11 +134,11 @@ func (l *Local) restartEtcd(ctx context.Context, srv *embedded.Server, lease cli
 	ctx, cancel := context.WithTimeout(ctx, etcdRestartLockTTL*time.Second)
 	defer cancel()
 	start := time.Now()
-	if err := l.host.Keeper.ExtendLeaseForRestart(); err != nil { // clients must not notice
+	if err := l.deps.Keeper.ExtendLeaseForRestart(); err != nil { // clients must not notice
 		return err
 	}
-	if l.host.Keeper.IsInstalled() {
-		defer l.host.Keeper.Gate.CancelExtend()
+	if l.deps.Keeper.IsInstalled() {
+		defer l.deps.Keeper.Gate.CancelExtend()
 	}
 	if err := l.WhileStopped(ctx, func(context.Context) error { return nil }); err != nil {
 		return err

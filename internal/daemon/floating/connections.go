@@ -36,12 +36,12 @@ type connectionList struct {
 //
 // While the link is down the list only grows: this host closes connections, but their clients do not learn of it and still need a
 // reset. refresh returns those connections when the link is back.
-func (l *connectionList) refresh(ctx context.Context, host Host, a netip.Addr, linkUp func() bool) (lost []floatip.Connection, err error) {
-	counts, err := host.CountClients(ctx)
+func (l *connectionList) refresh(ctx context.Context, deps Deps, a netip.Addr, linkUp func() bool) (lost []floatip.Connection, err error) {
+	counts, err := deps.CountClients(ctx)
 	if err == nil && counts == l.counts && time.Since(l.scannedAt) < rescanInterval && !l.linkDown {
 		return nil, nil
 	}
-	found, err := host.ListConnections(ctx, a)
+	found, err := deps.ListConnections(ctx, a)
 	if err != nil {
 		return nil, err
 	}

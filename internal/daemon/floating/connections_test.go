@@ -50,7 +50,7 @@ func TestConnectionList(t *testing.T) {
 		{name: "the link is back", total: 4, open: fromPorts(2, 3), want: fromPorts(2, 3), lost: fromPorts(1), scans: true, version: 5},
 	} {
 		scanned := false
-		host := Host{
+		deps := Deps{
 			CountClients: func(context.Context) (counts haproxy.ClientCounts, err error) {
 				if step.noHAProxy {
 					err = errors.New("not running")
@@ -65,7 +65,7 @@ func TestConnectionList(t *testing.T) {
 		if step.longWait {
 			list.scannedAt = list.scannedAt.Add(-rescanInterval)
 		}
-		lost, err := list.refresh(t.Context(), host, testAddress, func() bool { return !step.down })
+		lost, err := list.refresh(t.Context(), deps, testAddress, func() bool { return !step.down })
 		if err != nil || scanned != step.scans || list.version != step.version ||
 			!slices.Equal(list.connections, step.want) || !slices.Equal(lost, step.lost) {
 			t.Fatalf("%s: scanned %t, lost %v, %v, %+v", step.name, scanned, lost, err, list)
@@ -75,14 +75,14 @@ func TestConnectionList(t *testing.T) {
 
 func TestLongestConnectionListIsAccepted(t *testing.T) {
 	longest := netip.MustParseAddrPort("[fd00:1111:2222:3333:4444:5555:6666:7777]:65535")
-	host := Host{
+	deps := Deps{
 		CountClients: func(context.Context) (haproxy.ClientCounts, error) { return haproxy.ClientCounts{}, nil },
 		ListConnections: func(context.Context, netip.Addr) ([]floatip.Connection, error) {
 			return slices.Repeat([]floatip.Connection{{Client: longest, Port: 65535}}, maxConnections+1), nil
 		},
 	}
 	var list connectionList
-	if _, err := list.refresh(t.Context(), host, longest.Addr(), func() bool { return true }); err != nil || !list.truncated {
+	if _, err := list.refresh(t.Context(), deps, longest.Addr(), func() bool { return true }); err != nil || !list.truncated {
 		t.Fatalf("truncated: %t, %v", list.truncated, err)
 	}
 	body, err := json.Marshal(sharedList{Address: longest.Addr(), Connections: list.connections})

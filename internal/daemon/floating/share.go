@@ -92,7 +92,7 @@ func (m *Manager) shareConnections(ctx context.Context, b floatip.Binding) {
 		return err != nil || link.Up
 	}
 	for lastSuccess := time.Now(); poll.Sleep(ctx, tick.Until(shareInterval)); {
-		lost, listErr := list.refresh(ctx, m.host, b.Addr, linkUp)
+		lost, listErr := list.refresh(ctx, m.deps, b.Addr, linkUp)
 		earlier, sendErr := s.share(ctx, b.Addr, &list, m.n.OtherMembers(), m.n.Peers.RecentReports())
 		m.startResets(ctx, b.Addr, append(lost, earlier...))
 		err := cmp.Or(listErr, sendErr)

@@ -28,19 +28,19 @@ func decidePooledBypass(o bypassObservation) []uint16 {
 // poolerMayBypass reports whether there is a pooler that can do without HAProxy. The audit log needs HAProxy's log. A trial may return
 // to a version that would reset the pooler's translated sessions.
 func (k *Keeper) poolerMayBypass(s cluster.Settings) bool {
-	return s.Bypass && s.Pooler != "" && !s.Audit && k.n.Config.Address.Is4() && !k.host.OnTrial()
+	return s.Bypass && s.Pooler != "" && !s.Audit && k.n.Config.Address.Is4() && !k.deps.OnTrial()
 }
 
 // poolerJob opens each PgBouncer process to the bypass. It also runs on a replica, so that the first clients after a promotion benefit.
 func (k *Keeper) poolerJob() schedule.Job {
 	opened := 0
 	open := func(ctx context.Context) error {
-		pid := k.host.Programs.RelayingPooler()
+		pid := k.deps.Programs.RelayingPooler()
 		if pid == 0 || pid == opened || !k.poolerCanCancelAll(ctx) {
 			return nil
 		}
 		opened = pid // a host that forbids it once will do so again
-		if err := k.host.Programs.OpenPooler(ctx, pid); err != nil && ctx.Err() == nil {
+		if err := k.deps.Programs.OpenPooler(ctx, pid); err != nil && ctx.Err() == nil {
 			k.n.Log.Warn("clients reach the pooler through HAProxy", "err", err)
 		}
 		return nil
@@ -57,7 +57,7 @@ const noOlderSessionSQL = `SELECT pg_is_in_recovery() OR NOT EXISTS (SELECT FROM
 func (k *Keeper) poolerCanCancelAll(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, poolerCheckInterval)
 	defer cancel()
-	since, ok := k.host.Programs.PooledSince(ctx)
+	since, ok := k.deps.Programs.PooledSince(ctx)
 	if !ok {
 		return false
 	}

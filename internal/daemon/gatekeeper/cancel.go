@@ -105,7 +105,7 @@ type cancelGuard struct {
 
 func (k *Keeper) guardCancels(ctx context.Context) {
 	guard := cancelGuard{g: k, commits: map[netip.AddrPort]unconfirmedCommit{}, changed: true}
-	k.host.Watcher.Follow(ctx, func(p postgres.Probe) {
+	k.deps.Watcher.Follow(ctx, func(p postgres.Probe) {
 		if err := guard.observe(ctx, p); err != nil {
 			p.Err = err.Error() // without the list of waiting sessions, no commit may count as cancelled
 		}
@@ -126,7 +126,7 @@ func (c *cancelGuard) observe(ctx context.Context, p postgres.Probe) error {
 	if p.SyncWaiting == 0 || c.stalled < stallDelay && len(c.commits) == 0 {
 		return nil
 	}
-	waits, err := c.g.host.Watcher.CommitWaits(ctx)
+	waits, err := c.g.deps.Watcher.CommitWaits(ctx)
 	for _, w := range waits {
 		commit, known := c.commits[w.Client]
 		switch {

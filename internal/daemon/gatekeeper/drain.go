@@ -191,13 +191,13 @@ func (k *Keeper) quiesce(ctx context.Context, c *pgx.Conn) error {
 	k.holdFloating(ctx, p)
 	// PgBouncer needs up to a third of a second, so empty it once while clients still run. The second call has almost nothing
 	// left to close.
-	k.host.Programs.DrainPoolers(ctx)
+	k.deps.Programs.DrainPoolers(ctx)
 	if err := k.Kernel.HoldConnections(ctx, maxHold+switchover.HoldTimeout); err != nil {
 		return err
 	}
 	p.heldAt = time.Now()
 	k.announceHold(ctx, k.Gate.Status().Epoch)
-	k.host.Programs.DrainPoolers(ctx)
+	k.deps.Programs.DrainPoolers(ctx)
 	r, err := k.drain(ctx, c, p, true)
 	if err != nil {
 		return errors.Join(err, k.releaseConnections(ctx))
@@ -312,7 +312,7 @@ func (k *Keeper) ReleaseHold(ctx context.Context) (switchover.HoldResult, error)
 	k.pauseBypass(ctx, 0)
 	if k.Gate.Status().Self { // asynchronous: the caller must not wait for an unreachable node
 		k.announceHold(ctx, 0)
-		go k.host.Programs.ResumePoolers(context.WithoutCancel(ctx))
+		go k.deps.Programs.ResumePoolers(context.WithoutCancel(ctx))
 	}
 	return r, err
 }

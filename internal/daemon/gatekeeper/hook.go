@@ -35,7 +35,7 @@ func (k *Keeper) admissionFile() string { return filepath.Join(k.n.Paths.Run, "p
 
 // persistAdmission records that PostgreSQL may be promoted. The record survives a daemon restart but not a reboot.
 func (k *Keeper) persistAdmission() error {
-	p := k.host.Watcher.Latest()
+	p := k.deps.Watcher.Latest()
 	err := fsx.WriteJSON(k.admissionFile(), postmaster{p.PID, p.Started}, 0o600)
 	if err == nil {
 		return nil
@@ -113,7 +113,7 @@ func (k *Keeper) serveHook(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
-	u := k.host.Owners.Postgres
+	u := k.deps.Owners.Postgres
 	if err := errors.Join(os.Chmod(path, 0o600), os.Chown(path, int(u.UID), int(u.GID))); err != nil {
 		return fmt.Errorf("give socket to Patroni: %w", err)
 	}
@@ -124,9 +124,9 @@ func (k *Keeper) serveHook(ctx context.Context) error {
 		// The hook asks again, so that it never acts on an old answer.
 		waitCtx, cancel := context.WithTimeout(r.Context(), time.Second)
 		defer cancel()
-		poll.Holds(waitCtx, 20*time.Millisecond, 0, k.host.EtcdVerified) // waits only right after startup
+		poll.Holds(waitCtx, 20*time.Millisecond, 0, k.deps.EtcdVerified) // waits only right after startup
 		err := k.Gate.Admit(waitCtx)
-		if err == nil && !k.host.EtcdVerified() {
+		if err == nil && !k.deps.EtcdVerified() {
 			err = errors.New(reasonEtcdUnverified)
 		}
 		if err != nil {
@@ -136,7 +136,7 @@ func (k *Keeper) serveHook(ctx context.Context) error {
 			err = &cluster.Error{Code: cluster.CodeConflict, Message: err.Error()}
 		} else {
 			lastRefusal.Store("")
-			k.host.BeforePromote()
+			k.deps.BeforePromote()
 			k.n.Log.Info("PostgreSQL may be promoted")
 			go k.unblockPromotion(ctx)
 		}
@@ -148,11 +148,11 @@ func (k *Keeper) serveHook(ctx context.Context) error {
 	mux.HandleFunc("GET /v1/replay", k.serveReplayCheck)
 	mux.HandleFunc("POST /v1/stop", func(w http.ResponseWriter, r *http.Request) {
 		err := k.beforeStop(r.Context())
-		k.host.BeforeStop() // PostgreSQL stops once this handler replies
+		k.deps.BeforeStop() // PostgreSQL stops once this handler replies
 		if err != nil {
 			k.n.Log.Warn("clients may see errors while PostgreSQL stops", "err", err)
 		}
 		api.Reply(w, struct{}{}, err)
 	})
-	return api.Serve(ctx, l, mux, k.host.Log)
+	return api.Serve(ctx, l, mux, k.deps.Log)
 }

@@ -39,8 +39,8 @@ func TestPromotionNeedsVerifiedEtcd(t *testing.T) {
 	var verified atomic.Bool
 	k := newKeeper()
 	k.n.Paths.Run = t.TempDir()
-	k.host.Log, k.host.EtcdVerified, k.host.BeforePromote = k.n.Log, verified.Load, func() {}
-	k.host.Owners.Postgres = &supervisor.User{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
+	k.deps.Log, k.deps.EtcdVerified, k.deps.BeforePromote = k.n.Log, verified.Load, func() {}
+	k.deps.Owners.Postgres = &supervisor.User{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
 	k.unblocking.Store(true) // there is no PostgreSQL to unblock
 	h := &ownerHost{gate.View{Record: &gate.Record{Owner: "n1", PromiseMS: 1, State: gate.Promoting}, RecordRev: 1, Leader: "n1", Lease: 1}}
 	k.Gate = gate.New(gate.Config{Self: "n1", Timers: gate.TimersFor("fast"), Store: h, Kernel: h, Clock: h, Log: k.n.Log})

@@ -34,7 +34,7 @@ func TestRenewPatroniLease(t *testing.T) {
 		return l.TTL
 	}
 	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData},
-		config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
+		config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Deps{})
 	n.SetEtcd(c, cluster.NewStore(c, "ID"))
 	for leader, renewed := range map[string]bool{"n1": true, "n2": false} {
 		n.SetWorld(node.World{ViewFresh: true, View: patroni.ClusterView{Leader: leader, LeaderLease: int64(lease.ID)}})

@@ -57,11 +57,11 @@ func (k *Keeper) primaryPathJob() schedule.Job {
 	run := func(ctx context.Context) error {
 		var fault error
 		primary, server := k.findRoutedPrimary(ctx)
-		inContact := k.host.Watcher.Latest().Streaming && k.n.Peers.PathFault(primary.Name, nil) == ""
+		inContact := k.deps.Watcher.Latest().Streaming && k.n.Peers.PathFault(primary.Name, nil) == ""
 		if path.needsProbe(server, inContact) {
 			fault = probePrimary(ctx, primary)
 		}
-		proxy := k.host.Programs.Runtime
+		proxy := k.deps.Programs.Runtime
 		if path.record(fault, time.Now()) >= haproxy.Grace(k.n.World().Settings.Profile) {
 			fault = errors.Join(fault, proxy.MarkUnreachable(ctx, primary.Name))
 			k.n.RecordCondition(api.Condition{Code: api.CodePrimaryPath, Remedy: "pgha doctor"}, fault)
@@ -84,7 +84,7 @@ func (k *Keeper) findRoutedPrimary(ctx context.Context) (cluster.Member, haproxy
 	if err != nil || s.Owner == k.n.Config.Name || s.State != gate.Open || holdsClients {
 		return cluster.Member{}, haproxy.ServerStat{}
 	}
-	stats, _ := k.host.Programs.Runtime.ShowStat(ctx) // without HAProxy, /lb fails anyway
+	stats, _ := k.deps.Programs.Runtime.ShowStat(ctx) // without HAProxy, /lb fails anyway
 	for _, server := range stats {
 		if server.Backend == haproxy.BackendReadWrite && server.Server == owner.Name && server.Up {
 			return owner, server

@@ -43,5 +43,5 @@ func (k *Keeper) NextProbeDelay(p postgres.Probe) time.Duration {
 // speedUpPolling switches the node to fast polling, starting with a PostgreSQL probe.
 func (k *Keeper) speedUpPolling() {
 	k.n.Pacer.MarkActive()
-	k.host.Watcher.TriggerProbe()
+	k.deps.Watcher.TriggerProbe()
 }

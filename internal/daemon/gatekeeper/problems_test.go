@@ -17,8 +17,8 @@ import (
 // newKeeper returns a Keeper for a node without running processes.
 func newKeeper() *Keeper {
 	log := slog.New(slog.DiscardHandler)
-	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData}, config.State{}, log, node.Host{})
-	return &Keeper{n: n, host: Host{Watcher: postgres.New(postgres.Config{}), Holds: &programs.Holds{}},
+	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData}, config.State{}, log, node.Deps{})
+	return &Keeper{n: n, deps: Deps{Watcher: postgres.New(postgres.Config{}), Holds: &programs.Holds{}},
 		Gate: gate.New(gate.Config{Self: "n1", Log: log})}
 }
 
@@ -38,7 +38,7 @@ func TestDemotionProblemClears(t *testing.T) {
 func TestDiskSwitchoverProblemClears(t *testing.T) {
 	g := newKeeper()
 	g.n.Problem(api.CodeDiskSwitchover, errors.New("no replica is in sync"))
-	r := &reactor{g: g, watcher: g.host.Watcher, gate: g.Gate}
+	r := &reactor{g: g, watcher: g.deps.Watcher, gate: g.Gate}
 	if r.newDiskCheck(t.Context())(); len(g.n.Problems()) > 0 {
 		t.Errorf("there is room: %v", g.n.Problems())
 	}

@@ -25,7 +25,7 @@ func (k *Keeper) forwardProbes(ctx context.Context) {
 	var promotion pgprogress.Promotion
 	pid := 0
 	lastAnswer := time.Now() // of a primary; reset in other states
-	k.host.Watcher.Follow(ctx, func(p postgres.Probe) {
+	k.deps.Watcher.Follow(ctx, func(p postgres.Probe) {
 		// A replica that no longer streams knows only the timeline of its last checkpoint. Its real timeline never decreases.
 		if p.Kind == postgres.Recovery {
 			if p.PID == lastReplicaProbe.PID {
@@ -44,10 +44,10 @@ func (k *Keeper) forwardProbes(ctx context.Context) {
 			At: instantAt(p.At), SystemID: systemID, Timeline: p.Timeline, Received: p.ReceivedLSN,
 			Replayed: p.ReplayedLSN, StreamedAt: p.StreamedAt,
 			PatroniUp: k.isPatroniUp(),
-			Stopping:  k.host.Holds.IsDownExpected(),
+			Stopping:  k.deps.Holds.IsDownExpected(),
 		}
 		if p.Kind == postgres.Recovery && k.Status().Self {
-			l.PatroniStarved = k.host.Programs.SamplePatroniStarved()
+			l.PatroniStarved = k.deps.Programs.SamplePatroniStarved()
 			l.PromotionAdvanced = promotion.Advanced(p.PID, time.Now())
 		} else {
 			promotion = pgprogress.Promotion{}
@@ -62,7 +62,7 @@ func (k *Keeper) forwardProbes(ctx context.Context) {
 		switch {
 		case p.Kind == postgres.Gone && !gone: // just exited: check for a planned restart
 			exitedAt = time.Now()
-			restarting = k.host.Holds.IsRestarting() || k.isRestartingPostgres(ctx)
+			restarting = k.deps.Holds.IsRestarting() || k.isRestartingPostgres(ctx)
 		case p.Kind == postgres.Primary || p.Kind == postgres.Recovery:
 			restarting = false
 		}

@@ -56,7 +56,7 @@ func (k *Keeper) readersJob() schedule.Job {
 	var noneAt time.Time // when HAProxy last had no fallback reader
 	run := func(ctx context.Context) error {
 		now := time.Now()
-		stats, err := k.host.Programs.Runtime.ShowStat(ctx)
+		stats, err := k.deps.Programs.Runtime.ShowStat(ctx)
 		upFor := replicaUpFor(stats)
 		if err != nil || !decideReaderSearch(upFor, now.Sub(noneAt)) {
 			return nil
@@ -112,7 +112,7 @@ func (k *Keeper) endFallbackReaders(ctx context.Context, replicaUpFor time.Durat
 	ctx, cancel := context.WithTimeout(ctx, readerTimeout)
 	defer cancel()
 	listedAt := time.Now()
-	readers, err := k.host.Programs.HAProxyMaster().FallbackReaders(ctx)
+	readers, err := k.deps.Programs.HAProxyMaster().FallbackReaders(ctx)
 	if err != nil || len(readers) == 0 {
 		return false, err
 	}

@@ -70,7 +70,7 @@ func (r *retransmitTracker) needsScan(count uint64, limit time.Duration, now tim
 
 // reapDownNodes kills HAProxy's sessions with the nodes that downNodes returns.
 func (k *Keeper) reapDownNodes(ctx context.Context) error {
-	stats, err := k.host.Programs.Runtime.ShowStat(ctx)
+	stats, err := k.deps.Programs.Runtime.ShowStat(ctx)
 	if err != nil {
 		return nil // HAProxy is starting: it has no sessions, or the next pass retries
 	}
@@ -84,7 +84,7 @@ func (k *Keeper) reapDownNodes(ctx context.Context) error {
 		return nil
 	}
 	killed, err := k.Kernel.KillMatching(ctx, ports, func(s kernel.Session) bool {
-		return down[s.Remote] && s.UID == k.host.Owners.HAProxy.UID
+		return down[s.Remote] && s.UID == k.deps.Owners.HAProxy.UID
 	})
 	if killed > 0 {
 		k.n.Log.Info("closed sessions with unreachable nodes", "sessions", killed)

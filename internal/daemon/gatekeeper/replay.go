@@ -77,12 +77,12 @@ func (t *conflictTimer) isDue(r postgres.Replay, reason string, now time.Time) b
 // replayMeterJob measures the rate of replay.
 func (k *Keeper) replayMeterJob() schedule.Job {
 	return schedule.Job{Name: "measure WAL replay", While: k.isInRecovery, Every: time.Second, Run: func(context.Context) error {
-		k.replayMeter.Add(k.host.Watcher.Latest())
+		k.replayMeter.Add(k.deps.Watcher.Latest())
 		return nil
 	}}
 }
 
-func (k *Keeper) isInRecovery() bool { return k.host.Watcher.Latest().Kind == postgres.Recovery }
+func (k *Keeper) isInRecovery() bool { return k.deps.Watcher.Latest().Kind == postgres.Recovery }
 
 // ReplayLag returns how long a promotion would replay WAL, or 0 while replay keeps pace.
 func (k *Keeper) ReplayLag() time.Duration {
@@ -97,7 +97,7 @@ func (k *Keeper) backlogJob() schedule.Job {
 	var received uint64
 	var interval time.Duration
 	limit := func(ctx context.Context) error {
-		p := k.host.Watcher.Latest()
+		p := k.deps.Watcher.Latest()
 		interval = backlogCheckInterval
 		if decideUnblock(k.observeBacklog(postgres.Replay{Received: p.ReceivedLSN, Replayed: p.ReplayedLSN}, received)) != "" {
 			if err := k.withPostgres(ctx, func(c *pgx.Conn) error { return k.unblockReplay(ctx, c, received) }); err != nil {
@@ -115,7 +115,7 @@ func (k *Keeper) backlogJob() schedule.Job {
 }
 
 func (k *Keeper) hasBacklog() bool {
-	p := k.host.Watcher.Latest()
+	p := k.deps.Watcher.Latest()
 	return p.Kind == postgres.Recovery && p.ReceivedLSN-p.ReplayedLSN > switchover.NegligibleBacklog
 }
 

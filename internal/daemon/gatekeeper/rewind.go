@@ -11,7 +11,7 @@ import (
 
 // serveRewindCheck tells Patroni what to do with the local data. With 409 the data stays, and 503 means that it must ask again.
 func (k *Keeper) serveRewindCheck(w http.ResponseWriter, r *http.Request) {
-	verdict, err := k.host.CheckRewind(r.Context(), r.URL.Query())
+	verdict, err := k.deps.CheckRewind(r.Context(), r.URL.Query())
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
@@ -34,7 +34,7 @@ func (k *Keeper) serveRewindCheck(w http.ResponseWriter, r *http.Request) {
 // serveReplayCheck tells Patroni whether PostgreSQL may start as a standby. With 409 its replay would be wrong, with 202 the check
 // continues, and 503 means that it is not possible now.
 func (k *Keeper) serveReplayCheck(w http.ResponseWriter, r *http.Request) {
-	obstacle, err := k.host.CheckReplay(r.Context())
+	obstacle, err := k.deps.CheckReplay(r.Context())
 	switch {
 	case errors.Is(err, datasafety.ErrChecking):
 		w.WriteHeader(http.StatusAccepted)

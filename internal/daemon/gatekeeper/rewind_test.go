@@ -29,7 +29,7 @@ func TestRewindCheckStatus(t *testing.T) {
 		{"a copy under the launcher of 0.5.0", "", datasafety.Replace, nil, http.StatusConflict},
 	} {
 		k := newKeeper()
-		k.host.CheckRewind = func(context.Context, url.Values) (datasafety.Verdict, error) {
+		k.deps.CheckRewind = func(context.Context, url.Values) (datasafety.Verdict, error) {
 			return datasafety.Verdict{Action: tc.action}, tc.err
 		}
 		w := httptest.NewRecorder()
@@ -51,7 +51,7 @@ func TestReplayCheckStatus(t *testing.T) {
 		{"", datasafety.ErrChecking, http.StatusAccepted}, {"", errors.New("no primary"), http.StatusServiceUnavailable},
 	} {
 		k := newKeeper()
-		k.host.CheckReplay = func(context.Context) (string, error) { return tc.obstacle, tc.err }
+		k.deps.CheckReplay = func(context.Context) (string, error) { return tc.obstacle, tc.err }
 		w := httptest.NewRecorder()
 		k.serveReplayCheck(w, httptest.NewRequest(http.MethodGet, "/v1/replay", nil))
 		if w.Code != tc.want {

@@ -12,13 +12,13 @@ import (
 func (k *Keeper) reportRoleChanges(ctx context.Context) {
 	var last postgres.Probe
 	known := false
-	k.host.Watcher.Follow(ctx, func(p postgres.Probe) {
+	k.deps.Watcher.Follow(ctx, func(p postgres.Probe) {
 		if text := roleChangeMessage(last, p); known && text != "" {
 			kind := api.EventRole
 			if p.Kind == postgres.Gone || p.Kind == postgres.Hung {
 				kind = api.EventFault
 			}
-			if k.host.Holds.StartsBlocked() {
+			if k.deps.Holds.StartsBlocked() {
 				text += ", as requested"
 			}
 			k.n.Event(kind, k.n.Config.Name, api.ActorPgha, "%s", text)

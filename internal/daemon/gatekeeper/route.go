@@ -73,7 +73,7 @@ func (k *Keeper) RunRouter(ctx context.Context) error { return k.router.loop(ctx
 func (r *router) loop(ctx context.Context) error {
 	t := time.NewTimer(0)
 	defer t.Stop()
-	changes, unsubscribe := r.g.host.Programs.HAProxy.Subscribe()
+	changes, unsubscribe := r.g.deps.Programs.HAProxy.Subscribe()
 	defer unsubscribe()
 	var retry <-chan time.Time
 	for {
@@ -98,7 +98,7 @@ func (r *router) loop(ctx context.Context) error {
 		if want.owner == "" || unchanged && r.disconnectAt.IsZero() && !serving {
 			continue
 		}
-		st := r.g.host.Programs.HAProxy.Status()
+		st := r.g.deps.Programs.HAProxy.Status()
 		if st.State != supervisor.Running {
 			continue // applied once HAProxy runs
 		}
@@ -150,15 +150,15 @@ func isOwnerCurrent(s gate.Status) bool {
 
 // apply makes HAProxy send new sessions only to the owner, once it accepts writes.
 func (r *router) apply(ctx context.Context, want route) error {
-	if err := r.g.host.Programs.Runtime.RouteWrites(ctx, want.owner, want.open, r.nonOwners(want.owner)); err != nil {
+	if err := r.g.deps.Programs.Runtime.RouteWrites(ctx, want.owner, want.open, r.nonOwners(want.owner)); err != nil {
 		return err
 	}
 	if want.open && r.isOwnerServing() {
-		_ = r.g.host.Programs.Runtime.RemoveReplica(ctx, want.owner) // the health checks are the fallback
+		_ = r.g.deps.Programs.Runtime.RemoveReplica(ctx, want.owner) // the health checks are the fallback
 	}
 	if want.owner != r.applied.owner || want.epoch != r.applied.epoch {
 		// Spare clients that are still connecting to the old owner: they move to the new owner when the attempt times out.
-		r.disconnectAt = time.Now().Add(r.g.host.Programs.AttemptTimeout() * 3 / 2)
+		r.disconnectAt = time.Now().Add(r.g.deps.Programs.AttemptTimeout() * 3 / 2)
 	}
 	r.applied = want
 	level := slog.LevelDebug
@@ -176,7 +176,7 @@ func (r *router) disconnectNonOwners(ctx context.Context, owner string) error {
 	defer cancel()
 	var errs []error
 	for _, name := range r.nonOwners(owner) {
-		errs = append(errs, r.g.host.Programs.Runtime.ShutdownSessions(ctx, haproxy.BackendReadWrite, name))
+		errs = append(errs, r.g.deps.Programs.Runtime.ShutdownSessions(ctx, haproxy.BackendReadWrite, name))
 	}
 	return errors.Join(append(errs, r.g.reapDownNodes(ctx))...)
 }

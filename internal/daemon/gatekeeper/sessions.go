@@ -67,7 +67,7 @@ func (k *Keeper) unblockPromotion(ctx context.Context) {
 		if !poll.Sleep(ctx, unblockInterval) || !k.Gate.Status().Self {
 			return
 		}
-		if kind := k.host.Watcher.Latest().Kind; kind == postgres.Primary || kind == postgres.Gone {
+		if kind := k.deps.Watcher.Latest().Kind; kind == postgres.Primary || kind == postgres.Gone {
 			return
 		}
 	}

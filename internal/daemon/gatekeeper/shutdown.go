@@ -97,7 +97,7 @@ func (r *reactor) endStalledShutdown(ctx context.Context, server postmaster) err
 	}
 	v := l.View
 	action := decideStalledShutdown(shutdownObservation{
-		leader: v.Leader == n.Config.Name, paused: v.Paused, downExpected: r.g.host.Holds.IsDownExpected(),
+		leader: v.Leader == n.Config.Name, paused: v.Paused, downExpected: r.g.deps.Holds.IsDownExpected(),
 		synchronous: v.Synchronous(), standbys: v.Sync.Standbys, target: v.Request.Member,
 	})
 	const event = "killing PostgreSQL, whose shutdown makes no progress"
@@ -112,7 +112,7 @@ func (r *reactor) endStalledShutdown(ctx context.Context, server postmaster) err
 			return err
 		}
 		n.Event(api.EventFault, n.Config.Name, api.ActorPgha, event+"; it restarts as the primary, because the replicas may lack commits")
-		done := r.g.host.Holds.BeginRestart() // keeps the write lease on this node
+		done := r.g.deps.Holds.BeginRestart() // keeps the write lease on this node
 		defer done()
 		err = r.killPatroniAndPostgres(killCtx)
 		isPrimary := func() bool { return r.watcher.Latest().Kind == postgres.Primary }
@@ -140,9 +140,9 @@ func cancelDueSwitchover(ctx context.Context, n *node.Node, v patroni.ClusterVie
 // finds a crashed primary.
 func (r *reactor) killPatroniAndPostgres(ctx context.Context) error {
 	defer r.g.n.Wake()
-	release := r.g.host.Holds.HoldPatroni(false, func() string { return "waiting for PostgreSQL to exit" })
+	release := r.g.deps.Holds.HoldPatroni(false, func() string { return "waiting for PostgreSQL to exit" })
 	defer release()
-	if err := r.g.host.Programs.Patroni.StopBy(ctx, syscall.SIGKILL); err != nil {
+	if err := r.g.deps.Programs.Patroni.StopBy(ctx, syscall.SIGKILL); err != nil {
 		return err
 	}
 	return postgres.Kill(ctx, r.g.n.Config.Postgres.DataDir)

@@ -42,7 +42,7 @@ func TestShutdownForRestoreIsNotKilled(t *testing.T) {
 		must.Succeed(t, (&reactor{g: k}).endStalledShutdown(t.Context(), livePostmaster(t)))
 		return strings.Contains(log.String(), "killing PostgreSQL")
 	}
-	release := k.host.Holds.HoldPatroni(true, func() string { return "a restore" })
+	release := k.deps.Holds.HoldPatroni(true, func() string { return "a restore" })
 	if kills() {
 		t.Error("a restore's shutdown was killed")
 	}

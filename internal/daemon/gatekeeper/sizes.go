@@ -24,7 +24,7 @@ func (k *Keeper) sizesJob() schedule.Job {
 	wait := sizesStartDelay
 	run := func(ctx context.Context) error {
 		// This is not in While, or each late probe would discard the sizes.
-		if kind := k.host.Watcher.Latest().Kind; kind != postgres.Primary && kind != postgres.Recovery {
+		if kind := k.deps.Watcher.Latest().Kind; kind != postgres.Primary && kind != postgres.Recovery {
 			k.sizes.Store(nil)
 			wait = sizesStartDelay
 			return nil

@@ -25,7 +25,7 @@ func (k *Keeper) pausedTransfers(ctx context.Context) func(kernel.Session) bool 
 	clients := sync.OnceValue(func() []netip.AddrPort { return k.transferClients(ctx) })
 	return func(s kernel.Session) bool {
 		switch {
-		case s.UID != k.host.Owners.Postgres.UID, s.IsPeerDead(patroni.TransferSilence):
+		case s.UID != k.deps.Owners.Postgres.UID, s.IsPeerDead(patroni.TransferSilence):
 			return false
 		case s.Local.Port() == k.n.Config.Ports.Postgres:
 			return slices.Contains(clients(), s.Remote)
@@ -36,7 +36,7 @@ func (k *Keeper) pausedTransfers(ctx context.Context) func(kernel.Session) bool 
 
 // transferClients keeps its last result while the primary is too busy to answer. Only the reaper may call it.
 func (k *Keeper) transferClients(ctx context.Context) []netip.AddrPort {
-	if k.host.Watcher.Latest().Stopping { // the shutdown waits for its WAL senders
+	if k.deps.Watcher.Latest().Stopping { // the shutdown waits for its WAL senders
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, reapInterval)

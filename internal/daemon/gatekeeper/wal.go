@@ -70,7 +70,7 @@ func (k *Keeper) serveWALCheck(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()
 	wal := k.Gate.CheckWAL()
-	for wal.Refusal != "" && k.host.EtcdBlocker() == "" {
+	for wal.Refusal != "" && k.deps.EtcdBlocker() == "" {
 		k.speedUpPolling()
 		k.Gate.Kick()
 		if !poll.Sleep(ctx, 20*time.Millisecond) {
@@ -78,8 +78,8 @@ func (k *Keeper) serveWALCheck(w http.ResponseWriter, r *http.Request) {
 		}
 		wal = k.Gate.CheckWAL()
 	}
-	verified := k.host.EtcdVerified() // first, because a comparison sets it after its result
-	if status, reason := decideMayLead(wal, verified, k.host.EtcdBlocker()); status != http.StatusOK {
+	verified := k.deps.EtcdVerified() // first, because a comparison sets it after its result
+	if status, reason := decideMayLead(wal, verified, k.deps.EtcdBlocker()); status != http.StatusOK {
 		http.Error(w, reason, status)
 	}
 }

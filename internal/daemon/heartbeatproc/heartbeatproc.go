@@ -54,8 +54,8 @@ type KeyResponse struct {
 // prove which of them it is.
 var KeyTask = node.Task[KeyRequest, KeyResponse]{Name: "contact-key", Timeout: 2 * time.Second, RunsOnWitness: true}
 
-// Host holds the dependencies that the daemon provides.
-type Host struct {
+// Deps holds the dependencies that the daemon provides.
+type Deps struct {
 	Log    *slog.Logger
 	Binary string // path of the installed binary
 	// OnStatus passes the process's status to the gate. It is nil on a witness.
@@ -67,7 +67,7 @@ type Host struct {
 // Manager supervises and configures the heartbeat process.
 type Manager struct {
 	n       *node.Node
-	host    Host
+	deps    Deps
 	process *supervisor.Process
 	client  *heartbeat.Client
 	wake    chan struct{}
@@ -83,22 +83,22 @@ type Manager struct {
 }
 
 // New returns a Manager. It does not start the process.
-func New(n *node.Node, host Host) (*Manager, error) {
+func New(n *node.Node, deps Deps) (*Manager, error) {
 	socket := filepath.Join(n.Paths.Run, "heart.sock")
-	c := &Manager{n: n, host: host, client: heartbeat.NewClient(socket), wake: make(chan struct{}, 1),
+	c := &Manager{n: n, deps: deps, client: heartbeat.NewClient(socket), wake: make(chan struct{}, 1),
 		keys: map[string][]byte{}, startedAt: time.Now()}
 	p, err := supervisor.New(supervisor.Spec{
-		Name: "heart", Path: host.Binary, Args: []string{"heart", processVersion, socket},
+		Name: "heart", Path: deps.Binary, Args: []string{"heart", processVersion, socket},
 		// During an upgrade trial, the running binary is not the installed one.
 		Image: "/proc/self/exe",
 		// One thread is enough for a few packets, and the process should stay small.
 		Env: append(slices.Clone(supervisor.PlainEnv), "GOMAXPROCS=1", "GOGC=50"), Dir: "/", Marker: n.State.ClusterID + "/heart",
 		RunDir: n.Paths.Run, LogFile: filepath.Join(n.Paths.Log, "heart.log"),
 		LogMax: 1 << 20, LogKeep: 1, ParseLine: heartbeat.ParseLogLine,
-		OOMScoreAdj: host.OOMScoreAdj, StopSignal: syscall.SIGTERM, Grace: 2 * time.Second,
+		OOMScoreAdj: deps.OOMScoreAdj, StopSignal: syscall.SIGTERM, Grace: 2 * time.Second,
 		Restart: supervisor.RestartPolicy{MinBackoff: 10 * time.Millisecond, MaxBackoff: 5 * time.Second,
 			Budget: supervisor.Budget{Failures: 10, HalfLife: 30 * time.Second}},
-	}, host.Log)
+	}, deps.Log)
 	if err != nil {
 		return nil, fmt.Errorf("prepare the heartbeat process: %w", err)
 	}
@@ -153,7 +153,7 @@ func (m *Manager) sendGateRevision(ctx context.Context) {
 	known := m.lastReport.Status.Ready || m.lastReport.Problem == needsSetup
 	m.mu.Unlock()
 	client, err := m.n.Etcd()
-	if known || m.host.OnStatus != nil || err != nil {
+	if known || m.deps.OnStatus != nil || err != nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -228,8 +228,8 @@ func (m *Manager) onReport(r heartbeat.Report) {
 	}
 	m.history.Gaps = slices.Clone(m.history.Gaps[max(0, len(m.history.Gaps)-maxGaps):])
 	m.mu.Unlock()
-	if m.host.OnStatus != nil {
-		m.host.OnStatus(r.Status)
+	if m.deps.OnStatus != nil {
+		m.deps.OnStatus(r.Status)
 	} else if !r.Status.Ready { // see sendGateRevision
 		m.triggerSync()
 	}

@@ -29,8 +29,8 @@ func newTestManager(t *testing.T, dir string, onStatus func(gate.HeartbeatStatus
 		t.Fatal(err)
 	}
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
-	n := node.New(p, config.File{Name: "n1", Role: cluster.RoleData}, config.State{ClusterID: "x"}, log, node.Host{})
-	c, err := New(n, Host{Log: log, Binary: "/usr/bin/pgha", OnStatus: onStatus})
+	n := node.New(p, config.File{Name: "n1", Role: cluster.RoleData}, config.State{ClusterID: "x"}, log, node.Deps{})
+	c, err := New(n, Deps{Log: log, Binary: "/usr/bin/pgha", OnStatus: onStatus})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,9 +9,9 @@ import (
 )
 
 // Feature declares the response to the cloud's notices.
-func (m *Manager) Feature(host Host) ops.Feature {
+func (m *Manager) Feature(deps Deps) ops.Feature {
 	p := &poller{Manager: m}
-	r := &responder{Manager: m, Host: host}
+	r := &responder{Manager: m, Deps: deps}
 	return ops.Feature{
 		Tasks: m.registerTasks,
 		// There are two jobs, so that neither a slow request nor a switchover delays the other.

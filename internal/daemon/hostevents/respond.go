@@ -20,8 +20,8 @@ const (
 	retryDelay = 30 * time.Second
 )
 
-// Host holds the daemon's components that a response uses. Programs and Kernel are nil on a witness.
-type Host struct {
+// Deps holds the daemon's components that a response uses. Programs and Kernel are nil on a witness.
+type Deps struct {
 	Runner   *ops.Runner
 	Programs *programs.Manager
 	Kernel   *kernel.Kernel
@@ -30,7 +30,7 @@ type Host struct {
 // responder is the job that acts on the notices.
 type responder struct {
 	*Manager
-	Host
+	Deps
 	routesReset   bool // HAProxy is known to avoid no node
 	undone        bool // the setting is off, and no response is left
 	lastLine      string

@@ -21,7 +21,7 @@ var cmpAddrs = cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{})
 // newBareFirewall returns a Firewall on which Open has not been called.
 func newBareFirewall(cfg config.File, state config.State) *Firewall {
 	log := slog.New(slog.DiscardHandler)
-	return New(node.New(config.Paths{}, cfg, state, log, node.Host{}), log, func() []netip.Addr { return nil })
+	return New(node.New(config.Paths{}, cfg, state, log, node.Deps{}), log, func() []netip.Addr { return nil })
 }
 
 func parseAddrs(list ...string) (out []netip.Addr) {

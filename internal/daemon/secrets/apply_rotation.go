@@ -190,7 +190,7 @@ func (m *Manager) applyPending(ctx context.Context, w node.World) (string, error
 				return reason, err
 			}
 		}
-		if reason := m.host.EtcdTrustMismatch(); reason != "" {
+		if reason := m.deps.EtcdTrustMismatch(); reason != "" {
 			return reason, nil
 		}
 	}
@@ -216,14 +216,14 @@ func (m *Manager) reloadTrust(ctx context.Context, w node.World) (string, error)
 		return nil
 	}
 	err := errors.Join(
-		once("PostgreSQL", func() error { return m.host.Programs.ReloadPostgres(ctx) }),
+		once("PostgreSQL", func() error { return m.deps.Programs.ReloadPostgres(ctx) }),
 		once("HAProxy", func() error {
-			if m.host.Programs.HAProxy.Status().State != supervisor.Running {
+			if m.deps.Programs.HAProxy.Status().State != supervisor.Running {
 				return nil // it reads the files when it starts
 			}
 			// Not through the runtime socket: HAProxy 2.6 crashes when a certificate
 			// and a CA file are both replaced there. Sessions stay with the old worker.
-			return m.host.Programs.ReloadHAProxy(ctx)
+			return m.deps.Programs.ReloadHAProxy(ctx)
 		}),
 		// Patroni's API reloads the CAs only when its certificate changes.
 		once("Patroni", func() error {
@@ -241,7 +241,7 @@ func (m *Manager) reloadTrust(ctx context.Context, w node.World) (string, error)
 
 // isPatroniCertCurrent reports whether Patroni's API, if it runs, serves the certificate that is on disk.
 func (m *Manager) isPatroniCertCurrent(ctx context.Context) bool {
-	if m.host.Programs.Patroni.Status().State != supervisor.Running {
+	if m.deps.Programs.Patroni.Status().State != supervisor.Running {
 		return true // it reads the files when it starts
 	}
 	b, err := m.PKI.Bundle(pki.RolePatroni)
@@ -259,7 +259,7 @@ func (m *Manager) isPatroniCertCurrent(ctx context.Context) bool {
 
 // checkPatroniPassword returns "" if Patroni accepts the current password, or else the reason to wait.
 func (m *Manager) checkPatroniPassword(ctx context.Context, w node.World) (string, error) {
-	if m.host.Programs.Patroni.Status().State != supervisor.Running {
+	if m.deps.Programs.Patroni.Status().State != supervisor.Running {
 		return "", nil // its configuration is written before it starts
 	}
 	ctx, cancel := context.WithTimeout(ctx, node.PeerTimeout)
@@ -272,7 +272,7 @@ func (m *Manager) checkPatroniPassword(ctx context.Context, w node.World) (strin
 		return "", nil
 	case errors.As(err, &status) && status.Code == http.StatusUnauthorized:
 		// The last reload may have come too early, so repeat it.
-		return "its Patroni has not loaded the new password yet", programs.SignalIfRunning(m.host.Programs.Patroni, syscall.SIGHUP)
+		return "its Patroni has not loaded the new password yet", programs.SignalIfRunning(m.deps.Programs.Patroni, syscall.SIGHUP)
 	}
 	return "its Patroni does not answer", nil
 }

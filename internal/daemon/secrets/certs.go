@@ -111,7 +111,7 @@ func (m *Manager) reloadCerts(ctx context.Context) error {
 	defer m.renewMu.Unlock()
 	var errs []error
 	for _, role := range slices.Sorted(maps.Keys(m.pendingReload)) {
-		if err := m.host.Programs.ReloadCert(ctx, role); err != nil {
+		if err := m.deps.Programs.ReloadCert(ctx, role); err != nil {
 			errs = append(errs, fmt.Errorf("load new certificate %s: %w", role, err))
 			continue
 		}

@@ -19,8 +19,8 @@ import (
 	"pgha/internal/ops"
 )
 
-// Host holds the dependencies that the daemon provides.
-type Host struct {
+// Deps holds the dependencies that the daemon provides.
+type Deps struct {
 	// Programs returns the managed processes, or nil on a witness.
 	Programs *programs.Manager
 	// EtcdTrustMismatch returns why the local etcd does not trust the current CAs, or "".
@@ -32,7 +32,7 @@ type Host struct {
 // Manager manages this node's certificates, CAs and passwords.
 type Manager struct {
 	*node.Node
-	host          Host
+	deps          Deps
 	renewMu       sync.Mutex        // one renewal of certificates at a time
 	pendingReload map[pki.Role]bool // under renewMu: renewed, but not yet loaded by its process
 	rotation      rotationProgress  // owned by the reconciler; waitReason is under mu
@@ -45,6 +45,6 @@ type Manager struct {
 }
 
 // New returns the Manager of a node.
-func New(n *node.Node, host Host) *Manager {
-	return &Manager{Node: n, host: host, clientCerts: ops.NewStoredState[clientCerts](n, keyClientCerts, "the client certificates")}
+func New(n *node.Node, deps Deps) *Manager {
+	return &Manager{Node: n, deps: deps, clientCerts: ops.NewStoredState[clientCerts](n, keyClientCerts, "the client certificates")}
 }

@@ -132,7 +132,7 @@ func TestApplyCAOnWitness(t *testing.T) {
 // newTestManager returns the Manager of a data node that has its files but is not running and has no etcd.
 func newTestManager(t *testing.T) *Manager {
 	t.Helper()
-	return New(founder.New(t, node.Host{}), Host{EtcdTrustMismatch: func() string { return "" }})
+	return New(founder.New(t, node.Deps{}), Deps{EtcdTrustMismatch: func() string { return "" }})
 }
 
 // singleNodeWorld returns a World with only this node, at the address in its certificates.

@@ -92,11 +92,11 @@ func (m *Manager) LoadServerCert(ctx context.Context, w node.World) error {
 		if conn, err := m.ConnectLocalPostgres(ctx); err == nil {
 			defer func() { _ = conn.Close(ctx) }()
 			const reload = "SELECT CASE current_setting('ssl_cert_file') WHEN $1 THEN pg_reload_conf() ELSE false END"
-			if err := conn.QueryRow(ctx, reload, m.host.Programs.PatroniConfig(w).PostgresBundle).Scan(&m.server.loaded); err != nil {
+			if err := conn.QueryRow(ctx, reload, m.deps.Programs.PatroniConfig(w).PostgresBundle).Scan(&m.server.loaded); err != nil {
 				return fmt.Errorf("reload PostgreSQL: %w", err)
 			}
 			if !m.server.loaded { // Patroni skips new parameters while PostgreSQL is starting
-				return m.host.Programs.ReloadCert(ctx, pki.RolePatroni)
+				return m.deps.Programs.ReloadCert(ctx, pki.RolePatroni)
 			}
 		}
 	}

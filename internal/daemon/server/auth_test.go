@@ -39,7 +39,7 @@ func newTestServer(t *testing.T) *Server {
 	}
 	log := slog.New(slog.DiscardHandler)
 	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData},
-		config.State{ClusterID: "6ba7b810-9dad-11d1-80b4-00c04fd430c8"}, log, node.Host{})
+		config.State{ClusterID: "6ba7b810-9dad-11d1-80b4-00c04fd430c8"}, log, node.Deps{})
 	n.EncryptionKey = &key
 	return New(n, log, nil)
 }

@@ -37,14 +37,14 @@ func (c *checker) restoreHistory(ctx context.Context, server postgres.Probe) err
 		return nil
 	}
 	text, source := c.fetchHistory(ctx, name, server.Timeline)
-	if !isMissing(path) || c.host.Watcher.Latest().PID != server.PID || c.host.Programs.DataDir(ctx).State == api.DataDirMissing {
+	if !isMissing(path) || c.deps.Watcher.Latest().PID != server.PID || c.deps.Programs.DataDir(ctx).State == api.DataDirMissing {
 		return nil // the file is back, or the whole data directory is being replaced
 	}
 	if source == "" {
 		return fmt.Errorf("%[1]s was deleted, and every copy needs it. No running node or reachable backup has it. If it is lost for good, "+
 			"run on the primary: echo '# lost' | runuser -u postgres -- tee %[1]s", path)
 	}
-	owner := c.host.Programs.DatabaseUser()
+	owner := c.deps.Programs.DatabaseUser()
 	if err := fsx.WriteFile(path, text, 0o600, int(owner.UID), int(owner.GID)); err != nil {
 		return fmt.Errorf("restore the deleted file %s: %w: pgha doctor", name, err)
 	}
@@ -72,7 +72,7 @@ func (c *checker) fetchHistory(ctx context.Context, name string, timeline int) (
 	}
 	ctx, cancel := context.WithTimeout(ctx, repositoryTimeout)
 	defer cancel()
-	if text, err := c.host.ReadArchived(ctx, name); err == nil {
+	if text, err := c.deps.ReadArchived(ctx, name); err == nil {
 		return text, "the backups"
 	}
 	return nil, ""
@@ -86,7 +86,7 @@ func (c *checker) readPeerHistory(ctx context.Context, peer cluster.Member, name
 		return nil, err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	isOwnSource := peer.Name == c.n.World().View.Leader && c.host.Watcher.Latest().Streaming
+	isOwnSource := peer.Name == c.n.World().View.Leader && c.deps.Watcher.Latest().Streaming
 	err = conn.QueryRow(ctx, peerHistorySQL, name, timeline, isOwnSource).Scan(&text)
 	return text, err
 }

@@ -43,8 +43,8 @@ const (
 // HostProblems are the labels of this package's conditions. An upgrade only reveals them.
 var HostProblems = []string{subjectDaemon, subjectPostgres, api.CodeTimelineHistory.Label(), api.CodePatroniUnfit.Label()}
 
-// Host holds the dependencies that the daemon provides. A witness has only Holds.
-type Host struct {
+// Deps holds the dependencies that the daemon provides. A witness has only Holds.
+type Deps struct {
 	Holds    *programs.Holds
 	Owners   install.Owners
 	Programs *programs.Manager
@@ -56,15 +56,15 @@ type Host struct {
 
 type checker struct {
 	n              *node.Node
-	host           Host
+	deps           Deps
 	busy           chan struct{} // full during a check
 	last           atomic.Pointer[node.Obstacles]
 	fetchesHistory atomic.Bool
 }
 
 // Feature declares the periodic check, and the task with which operations repeat it.
-func Feature(n *node.Node, host Host) ops.Feature {
-	c := &checker{n: n, host: host, busy: make(chan struct{}, 1)}
+func Feature(n *node.Node, deps Deps) ops.Feature {
+	c := &checker{n: n, deps: deps, busy: make(chan struct{}, 1)}
 	c.last.Store(&node.Obstacles{})
 	run := func(ctx context.Context) error {
 		_, err := c.findObstacles(ctx, node.None{})
@@ -134,30 +134,30 @@ func (c *checker) check(ctx context.Context) node.Obstacles {
 
 func (c *checker) inspect(ctx context.Context) (f faults) {
 	// A node that leaves moves its files away. On a failed disk, nothing may keep the primary from leaving.
-	if c.host.Holds.StartsBlocked() || c.n.Conditions().Has(api.CodeDiskFailed) {
+	if c.deps.Holds.StartsBlocked() || c.n.Conditions().Has(api.CodeDiskFailed) {
 		return f
 	}
-	repaired, err := install.PrepareStart(c.n.Paths, c.host.Owners)
+	repaired, err := install.PrepareStart(c.n.Paths, c.deps.Owners)
 	ReportRepairs(c.n, repaired)
 	f.daemon = err
-	if c.host.Programs == nil {
+	if c.deps.Programs == nil {
 		return f
 	}
 	if f.daemon != nil && c.n.PKI.Verify(c.n.State.ClusterID, c.n.State.Node, pki.RolePostgres) != nil {
 		f.key = f.daemon
 	}
-	c.host.Programs.CheckChangedPatroni(ctx)
-	f.mount = c.host.Programs.CheckMounted()
-	if c.host.Holds.IsDownExpected() {
+	c.deps.Programs.CheckChangedPatroni(ctx)
+	f.mount = c.deps.Programs.CheckMounted()
+	if c.deps.Holds.IsDownExpected() {
 		return f
 	}
 	dataDir := c.n.Config.Postgres.DataDir
-	f.data = install.CheckDataOwner(dataDir, c.host.Programs.DatabaseUser())
+	f.data = install.CheckDataOwner(dataDir, c.deps.Programs.DatabaseUser())
 	// A server that has failed to start reports its own error.
-	if p := c.host.Watcher.Latest(); f.data == nil && (p.Kind == postgres.Primary || p.Kind == postgres.Recovery) {
-		f.data = c.host.Programs.CheckConfiguration(ctx)
+	if p := c.deps.Watcher.Latest(); f.data == nil && (p.Kind == postgres.Primary || p.Kind == postgres.Recovery) {
+		f.data = c.deps.Programs.CheckConfiguration(ctx)
 		f.history = c.restoreHistory(ctx, p)
-		f.unreadable = pgdata.UnreadableError(c.host.Postgres.Unreadable(dataDir, c.n.Conditions().Has(api.CodeDataDirectory)))
+		f.unreadable = pgdata.UnreadableError(c.deps.Postgres.Unreadable(dataDir, c.n.Conditions().Has(api.CodeDataDirectory)))
 	}
 	return f
 }

@@ -19,7 +19,7 @@ import (
 // The leader reports an unreachable member once, even if another node was the leader when that member last answered.
 func TestRecordPeerChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := node.New(config.Paths{Lib: t.TempDir()}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+		n := node.New(config.Paths{Lib: t.TempDir()}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 		n.Peers.RecordReports(map[string]api.Report{"n2": {Name: "n2", At: time.Now()}})
 		members := []cluster.Member{{Name: "n1", State: cluster.StateMember},
 			{Name: "n2", State: cluster.StateMember}, {Name: "n3", State: cluster.StateJoining}}

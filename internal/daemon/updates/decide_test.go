@@ -176,7 +176,7 @@ func TestDecideOutcome(t *testing.T) {
 
 func TestProcessOutsideTheServiceMayNotChangeTheHost(t *testing.T) {
 	for _, foreground := range []bool{true, false} {
-		if New(nil, Host{Foreground: foreground}).requireSystemd() == nil {
+		if New(nil, Deps{Foreground: foreground}).requireSystemd() == nil {
 			t.Errorf("foreground %t: a test process may update and reboot its host", foreground)
 		}
 	}

@@ -34,10 +34,10 @@ func TestRunWaitsOnlyWhileNodeAdvances(t *testing.T) {
 	} {
 		s := newSituation(string(api.UpdateStepReboot)+" n2 n1", "booted degraded")
 		n := node.New(config.Paths{}, config.File{Name: "n2"}, config.State{ClusterID: name}, slog.New(slog.DiscardHandler),
-			node.Host{Status: func(context.Context) api.Status { return s.status }})
+			node.Deps{Status: func(context.Context) api.Status { return s.status }})
 		n.SetEtcd(client, cluster.NewStore(client, name))
 		n.SetWorld(node.World{Members: []cluster.Member{{Name: "n2", Role: cluster.RoleData}}})
-		m := New(n, Host{})
+		m := New(n, Deps{})
 		job := m.extendJob()
 		s.run.Changed = m.now()
 		var waited time.Duration

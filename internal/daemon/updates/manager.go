@@ -29,8 +29,8 @@ import (
 // KeyRun is the etcd key of the latest run, relative to the cluster prefix.
 const KeyRun = "updates"
 
-// Host holds the parts of the daemon that a Manager uses.
-type Host struct {
+// Deps holds the parts of the daemon that a Manager uses.
+type Deps struct {
 	Foreground    bool              // no service manager supervises the daemon
 	Binary        string            // path of the installed pgha
 	Programs      *programs.Manager // nil on a witness
@@ -40,7 +40,7 @@ type Host struct {
 // Manager runs one node's part of rolling updates and reboots.
 type Manager struct {
 	n               *node.Node
-	host            Host
+	deps            Deps
 	state           *ops.StoredState[api.UpdateRun]
 	rebootRequested atomic.Pointer[time.Time]
 	bootIDMu        sync.Mutex
@@ -48,8 +48,8 @@ type Manager struct {
 }
 
 // New returns a Manager. It starts no background work.
-func New(n *node.Node, h Host) *Manager {
-	return &Manager{n: n, host: h, state: ops.NewStoredState[api.UpdateRun](n, KeyRun, "the rolling maintenance")}
+func New(n *node.Node, deps Deps) *Manager {
+	return &Manager{n: n, deps: deps, state: ops.NewStoredState[api.UpdateRun](n, KeyRun, "the rolling maintenance")}
 }
 
 // LoadState reads the latest run into w.

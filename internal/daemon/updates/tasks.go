@@ -51,7 +51,7 @@ func (m *Manager) registerTasks() {
 // requireSystemd refuses changes to a host that the node may share with others, as in pgha demo.
 func (m *Manager) requireSystemd() error {
 	cgroup, _ := os.ReadFile("/proc/self/cgroup") // a process that another service has started is not in the foreground either
-	if m.host.Foreground || !systemd.Available() || !strings.Contains(string(cgroup), "/"+systemd.UnitName) {
+	if m.deps.Foreground || !systemd.Available() || !strings.Contains(string(cgroup), "/"+systemd.UnitName) {
 		return cluster.Errorf(cluster.CodeConflict, "pgha does not run as a systemd service: update and reboot this host yourself")
 	}
 	return nil
@@ -80,7 +80,7 @@ func (m *Manager) readHostState(ctx context.Context) (hostState, error) {
 	return hostState{
 		Systemd: m.requireSystemd() == nil, KnownOrigins: len(host.LocalSystem().SecurityOrigins) > 0,
 		BootID: id, RebootRequired: apt.IsRebootRequired(), Inhibitor: host.ShutdownInhibitor(ctx),
-		Rebooting: requested != nil && time.Since(*requested) < waitLimit, BackupRunning: m.host.BackupRunning(),
+		Rebooting: requested != nil && time.Since(*requested) < waitLimit, BackupRunning: m.deps.BackupRunning(),
 	}, nil
 }
 
@@ -88,10 +88,10 @@ func (m *Manager) installUpdates(ctx context.Context, _ node.None) ([]string, er
 	if err := m.requireSystemd(); err != nil {
 		return nil, err
 	}
-	if m.host.Programs != nil {
-		defer m.host.Programs.ScanRestarts(ctx)
+	if m.deps.Programs != nil {
+		defer m.deps.Programs.ScanRestarts(ctx)
 	}
-	installed, err := programs.InstallSecurityUpdates(ctx, m.n.Paths, m.host.Binary)
+	installed, err := programs.InstallSecurityUpdates(ctx, m.n.Paths, m.deps.Binary)
 	if err == nil {
 		return installed, nil
 	}
@@ -123,8 +123,8 @@ func (m *Manager) rebootHost(ctx context.Context, req rebootRequest) (none node.
 	if h, err := m.readHostState(ctx); err != nil || h.BootID != req.BootID || h.Rebooting {
 		return none, err
 	}
-	if m.host.Programs != nil {
-		if err := m.host.Programs.CheckPatroni(ctx); err != nil {
+	if m.deps.Programs != nil {
+		if err := m.deps.Programs.CheckPatroni(ctx); err != nil {
 			return none, err
 		}
 	}

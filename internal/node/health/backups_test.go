@@ -13,7 +13,7 @@ import (
 
 func TestStatusReportsBackupProblems(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNode("n1", node.Host{
+		n := newNode("n1", node.Deps{
 			Etcd:       func(context.Context) (api.EtcdStatus, error) { return api.EtcdStatus{HasLeader: true}, nil },
 			Generation: func() uint64 { return 1 },
 		})

@@ -177,7 +177,7 @@ func TestMemberStatus(t *testing.T) {
 
 // newNodeN2 returns node n2 of a three-node cluster.
 func newNodeN2(hasEtcdLeader bool) *node.Node {
-	return newNode("n2", node.Host{
+	return newNode("n2", node.Deps{
 		Etcd: func(context.Context) (api.EtcdStatus, error) {
 			return api.EtcdStatus{HasLeader: hasEtcdLeader, Members: []api.EtcdMember{{Name: "n1"}, {Name: "n2"}, {Name: "w"}}}, nil
 		},

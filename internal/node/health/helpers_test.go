@@ -27,6 +27,6 @@ func testMembers() []cluster.Member {
 	}
 }
 
-func newNode(name string, host node.Host) *node.Node {
-	return node.New(config.Paths{}, config.File{Name: name}, config.State{}, discardLog(), host)
+func newNode(name string, deps node.Deps) *node.Node {
+	return node.New(config.Paths{}, config.File{Name: name}, config.State{}, discardLog(), deps)
 }

@@ -30,7 +30,7 @@ func (m *Manager) cleanAutoConf() error {
 	if len(names) == 0 {
 		return nil
 	}
-	owner := m.host.Owners.Postgres
+	owner := m.deps.Owners.Postgres
 	if err := fsx.WriteFile(path, []byte(cleaned), 0o600, int(owner.UID), int(owner.GID)); err != nil {
 		return fmt.Errorf("revert ALTER SYSTEM settings: %w", err)
 	}

@@ -16,7 +16,7 @@ import (
 // Settings that would lock Patroni out are removed; the operator's other settings remain.
 func TestCleanAutoConf(t *testing.T) {
 	ps, dir := newTestManager(t), t.TempDir()
-	ps.n.Config.Postgres.DataDir, ps.host.Owners.Postgres = dir, &supervisor.User{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
+	ps.n.Config.Postgres.DataDir, ps.deps.Owners.Postgres = dir, &supervisor.User{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
 	if err := ps.cleanAutoConf(); err != nil {
 		t.Errorf("without a database: %v", err)
 	}

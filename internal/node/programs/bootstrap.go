@@ -33,7 +33,7 @@ func (m *Manager) beforePatroniStart(ctx context.Context) error {
 	if !m.n.State.IsBootstrapNode || m.n.State.Adopted != "" {
 		return nil
 	}
-	w, err := m.host.Observe(ctx)
+	w, err := m.deps.Observe(ctx)
 	if err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func (m *Manager) reconcileDynamicConfig(ctx context.Context, w node.World, cfg 
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	patch := dynamicPatch(w, m.n.Config.Name, cfg, m.host.LostMembers())
+	patch := dynamicPatch(w, m.n.Config.Name, cfg, m.deps.LostMembers())
 	if len(patch) == 0 {
 		return nil
 	}

@@ -30,7 +30,7 @@ func (m *Manager) PatroniConfig(w node.World) patroni.Config {
 		DataDir: m.n.Config.Postgres.DataDir, BinDir: m.n.Config.Postgres.BinDir, PGMajor: m.n.Config.PGMajor(),
 		SocketDir: m.n.Paths.PostgresSocket(), LogDir: m.n.Paths.Log,
 		Bundle: m.n.PKI.BundlePath(pki.RolePatroni), PostgresBundle: m.n.PKI.BundlePath(pki.RolePostgres), CAFile: m.n.PKI.CAPath(),
-		EtcdAddr: m.host.EtcdAddr, RESTUser: cluster.PatroniRESTUser,
+		EtcdAddr: m.deps.EtcdAddr, RESTUser: cluster.PatroniRESTUser,
 		ClientNets: w.Settings.ClientNets, Async: w.Settings.Async, Strict: w.Settings.Strict, Profile: w.Settings.Profile,
 		MemoryBytes: memory, CPUs: host.CPUs(), DiskBytes: disk, PrePromote: m.hooks.PrePromote, BeforeStop: m.hooks.BeforeStop,
 		Postgres: w.Settings.Postgres, NodePostgres: nodeSettings.Postgres,
@@ -50,8 +50,8 @@ func (m *Manager) PatroniConfig(w node.World) patroni.Config {
 	if _, err := os.Stat(filepath.Join(m.n.Paths.LDAPDir(), patroni.LDAPOptions)); err == nil {
 		c.LDAPDir = m.n.Paths.LDAPDir()
 	}
-	if m.host.ArchiveCommand != nil {
-		c.Archive = m.host.ArchiveCommand(w.Settings.Postgres)
+	if m.deps.ArchiveCommand != nil {
+		c.Archive = m.deps.ArchiveCommand(w.Settings.Postgres)
 	}
 	if w.Settings.Pooler != "" {
 		c.PoolerUser, c.PoolerCN = pgbouncer.AuthUser, cluster.PoolerCN

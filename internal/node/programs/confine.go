@@ -46,7 +46,7 @@ func (m *Manager) poolerPolicy() *confine.Policy {
 
 // DatabaseCommand returns a short-lived command that runs with PostgreSQL's user and confinement.
 func (m *Manager) DatabaseCommand(ctx context.Context, path string, args ...string) *exec.Cmd {
-	u := m.host.Owners.Postgres
+	u := m.deps.Owners.Postgres
 	var cmd *exec.Cmd
 	if p := m.databasePolicy(); p != nil {
 		p.User = &confine.User{UID: u.UID, GID: u.GID, Groups: u.Groups}

@@ -34,7 +34,7 @@ func (m *Manager) DataMountsJob() schedule.Job {
 		}
 		return nil
 	}
-	serverState := func() any { return m.host.Watcher.Latest().Kind }
+	serverState := func() any { return m.deps.Watcher.Latest().Kind }
 	return schedule.Job{Name: "remember the data disks", On: serverState, Every: 10 * time.Second, Run: run}
 }
 
@@ -114,6 +114,6 @@ func (m *Manager) makeDatabaseParent() error {
 	if m.n.State.Adopted != "" {
 		return nil
 	}
-	owner := m.host.Owners.Postgres
+	owner := m.deps.Owners.Postgres
 	return fsx.MakeDir(filepath.Dir(m.n.Config.Postgres.DataDir), 0o750, int(owner.UID), int(owner.GID))
 }

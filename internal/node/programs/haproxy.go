@@ -53,7 +53,7 @@ func (m *Manager) haproxySpec() supervisor.Spec {
 		Name: "haproxy", Path: haproxyBin,
 		Args: []string{"-W", "-S", m.haproxyMasterSocket(), "-f", m.n.Paths.HAProxyCfg()},
 		Env:  supervisor.PlainEnv, Dir: "/", OOMScoreAdj: oomScore(haproxyOOM), Confine: m.proxyPolicy(),
-		User: m.host.Owners.HAProxy, Marker: m.n.State.ClusterID + "/haproxy",
+		User: m.deps.Owners.HAProxy, Marker: m.n.State.ClusterID + "/haproxy",
 		RunDir: m.n.Paths.Run, LogFile: m.n.Paths.LogFiles().HAProxy, LogMax: logMax, LogKeep: logKeep,
 		ParseLine:  haproxy.ParseLogLine,
 		StopSignal: syscall.SIGTERM, Grace: 5 * time.Second, KillGroup: true,
@@ -148,7 +148,7 @@ func (m *Manager) ReconcileHAProxy(ctx context.Context, w node.World) error {
 		return err
 	}
 	changed, err := m.replaceFile(ctx, m.n.Paths.HAProxyCfg(), text,
-		m.host.Owners.HAProxy, func(ctx context.Context, path string) error {
+		m.deps.Owners.HAProxy, func(ctx context.Context, path string) error {
 			return haproxy.Validate(ctx, haproxyBin, path)
 		})
 	if err != nil {

@@ -44,7 +44,7 @@ func TestClientLimitsFollowMaxConnections(t *testing.T) {
 	if ps.HAProxy, err = supervisor.New(ps.haproxySpec(), slog.New(slog.DiscardHandler)); err != nil {
 		t.Fatal(err)
 	}
-	ps.host.Holds.BlockStarts() // nothing starts
+	ps.deps.Holds.BlockStarts() // nothing starts
 
 	w := ps.n.World()
 	w.Secrets.StatsPage = "x"
@@ -55,7 +55,7 @@ func TestClientLimitsFollowMaxConnections(t *testing.T) {
 		if err := ps.ReconcileHAProxy(t.Context(), w); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := ps.writePoolerFiles(t.Context(), w, ps.host.Owners.HAProxy); err != nil {
+		if _, err := ps.writePoolerFiles(t.Context(), w, ps.deps.Owners.HAProxy); err != nil {
 			t.Fatal(err)
 		}
 		for path, lines := range map[string][]string{

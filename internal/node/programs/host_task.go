@@ -143,10 +143,10 @@ func (m *Manager) OpenRawSocket(ctx context.Context) (int, error) {
 
 // runOnHost runs a host task outside the sandbox, or in this process if there is no sandbox.
 func (m *Manager) runOnHost(ctx context.Context, task string, args ...string) error {
-	if m.host.Foreground {
+	if m.deps.Foreground {
 		return RunHostTask(ctx, m.n.Paths, task, args, io.Discard)
 	}
-	return runOutsideSandbox(ctx, m.n.Paths, m.host.BinaryPath, task, args...)
+	return runOutsideSandbox(ctx, m.n.Paths, m.deps.BinaryPath, task, args...)
 }
 
 func runOutsideSandbox(ctx context.Context, p config.Paths, binary, task string, args ...string) error {

@@ -33,7 +33,7 @@ func TestBlockStartsKeepsProcessStopped(t *testing.T) {
 	})
 	ps := newTestManager(t)
 	ps.n.Problem("sleeper", errors.New("nobody can tell whose it is")) // a failed adoption
-	h := ps.host.Holds
+	h := ps.deps.Holds
 	if err := ps.start(t.Context(), p); err != nil || len(ps.n.Problems()) > 0 {
 		t.Fatalf("the start failed: %v, with the problems %v", err, ps.n.Problems())
 	}

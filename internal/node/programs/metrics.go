@@ -52,7 +52,7 @@ func (m *Manager) countSessions(ctx context.Context, p haproxy.ProxyStat) int {
 	if p.Name == haproxy.FrontendReadOnly {
 		port = m.n.Config.Ports.ReadOnly
 	}
-	if all, err := m.host.Sessions(ctx, port); err == nil {
+	if all, err := m.deps.Sessions(ctx, port); err == nil {
 		return all
 	}
 	return p.Sessions
@@ -60,7 +60,7 @@ func (m *Manager) countSessions(ctx context.Context, p haproxy.ProxyStat) int {
 
 // CollectProcessMetrics adds the resource usage of the managed processes, including PostgreSQL, to a.
 func (m *Manager) CollectProcessMetrics(_ context.Context, a *metrics.Recorder) error {
-	pids := map[string]int{"postgres": m.host.Watcher.Latest().PID}
+	pids := map[string]int{"postgres": m.deps.Watcher.Latest().PID}
 	for _, p := range m.Children() {
 		st := p.Status()
 		a.SetBool("pgha_child_up", st.State == supervisor.Running, st.Name)

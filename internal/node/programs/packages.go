@@ -98,7 +98,7 @@ func scanPendingRestarts(processes []runningProcess) []api.PendingRestart {
 
 func (m *Manager) runningProcesses(ctx context.Context) []runningProcess {
 	var out []runningProcess
-	if p := m.host.Watcher.Latest(); p.PID != 0 {
+	if p := m.deps.Watcher.Latest(); p.PID != 0 {
 		out = append(out,
 			runningProcess{component: api.PartPostgres, pid: p.PID, binary: filepath.Join(m.n.Config.Postgres.BinDir, "postgres")})
 	}

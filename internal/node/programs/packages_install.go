@@ -32,7 +32,7 @@ func (m *Manager) changePackages(ctx context.Context, task string, names ...stri
 // MarkPackagesManual protects this node's packages from apt autoremove. PostgreSQL was installed as a dependency, and after a
 // distribution upgrade nothing depends on it. A failure is only logged; pgha doctor reports it.
 func (m *Manager) MarkPackagesManual(ctx context.Context) error {
-	if m.host.Foreground {
+	if m.deps.Foreground {
 		return nil // possibly a container, or a host that pgha does not manage
 	}
 	names, err := apt.AutoInstalled(m.n.Config.PGMajor())

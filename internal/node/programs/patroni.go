@@ -51,7 +51,7 @@ func (m *Manager) patroniSpec(path string, args []string) supervisor.Spec {
 			supervisor.PlainEnv...),
 		Dir:         "/",
 		OOMScoreAdj: oomScore(patroniOOM), Confine: m.databasePolicy(),
-		User: m.host.Owners.Postgres, Marker: m.n.State.ClusterID + "/patroni",
+		User: m.deps.Owners.Postgres, Marker: m.n.State.ClusterID + "/patroni",
 		RunDir: m.n.Paths.Run, LogFile: filepath.Join(m.n.Paths.Log, "patroni.log"), LogMax: logMax, LogKeep: logKeep,
 		ParseLine: patroni.ParseLogLine, Continues: patroni.IsLogContinuation,
 		StopSignal: syscall.SIGTERM, Grace: 90 * time.Second,
@@ -123,7 +123,7 @@ func (m *Manager) StopPatroni(ctx context.Context) error {
 // probePatroni checks that the local Patroni's main loop is running.
 func (m *Manager) probePatroni(ctx context.Context) error {
 	err := m.n.PatroniAt(m.n.World(), m.n.Config.Address, m.n.Config.Ports.Patroni).Liveness(ctx)
-	if isProbeFailureExpected(m.host.Watcher.Latest().Kind) || isRestartHarmful(err, m.n.World(), m.n.Config.Name) {
+	if isProbeFailureExpected(m.deps.Watcher.Latest().Kind) || isRestartHarmful(err, m.n.World(), m.n.Config.Name) {
 		return nil
 	}
 	return err
@@ -142,7 +142,7 @@ func (m *Manager) ReconcilePatroni(ctx context.Context, w node.World) error {
 		return err
 	}
 	changed, err := m.replaceFile(ctx, m.n.Paths.PatroniYML(), text,
-		m.host.Owners.Postgres, func(ctx context.Context, path string) error {
+		m.deps.Owners.Postgres, func(ctx context.Context, path string) error {
 			return m.validatePatroni(ctx, cfg, path+".check")
 		})
 	if err != nil {
@@ -159,7 +159,7 @@ func (m *Manager) ReconcilePatroni(ctx context.Context, w node.World) error {
 		m.n.SetWaitReason("")
 		return m.reconcileDynamicConfig(ctx, w, cfg)
 	}
-	if m.host.Holds.StartsBlocked() {
+	if m.deps.Holds.StartsBlocked() {
 		return nil
 	}
 	if wait, waitReason := m.mustWait(w); wait {
@@ -199,7 +199,7 @@ func (m *Manager) validatePatroni(ctx context.Context, cfg patroni.Config, path 
 	if previous, err := os.ReadFile(m.n.Paths.PatroniYML()); err == nil && configKeys(previous) == configKeys(text) {
 		return nil
 	}
-	if err := fsx.WriteFile(path, text, 0o640, 0, int(m.host.Owners.Postgres.GID)); err != nil {
+	if err := fsx.WriteFile(path, text, 0o640, 0, int(m.deps.Owners.Postgres.GID)); err != nil {
 		return err
 	}
 	return errors.Join(patroni.Validate(ctx, patroni.BinaryPath, path), os.Remove(path))
@@ -223,7 +223,7 @@ func configKeys(text []byte) string {
 func (m *Manager) mustWait(w node.World) (bool, string) {
 	switch {
 	case !w.ViewFresh:
-		return true, "waiting for etcd: " + m.host.Voters()
+		return true, "waiting for etcd: " + m.deps.Voters()
 	case !w.View.Initialized && !m.n.State.IsBootstrapNode:
 		return true, "waiting for the first node to initialise PostgreSQL"
 	}
@@ -233,7 +233,7 @@ func (m *Manager) mustWait(w node.World) (bool, string) {
 	if info, err := patroni.InspectDataDir(m.n.Config.Postgres.DataDir); err == nil && info.StartDoesHarm() {
 		return true, "the data directory has lost " + info.Lacks + ", and is left as it is"
 	}
-	waitReason := m.host.Holds.Reason()
+	waitReason := m.deps.Holds.Reason()
 	return waitReason != "", waitReason
 }
 

@@ -98,7 +98,7 @@ func TestIsProbeFailureExpected(t *testing.T) {
 func TestBootstrapNodeNeedsClusterState(t *testing.T) {
 	ps := newTestManager(t)
 	ps.n.State.IsBootstrapNode = true
-	ps.host.Observe = func(context.Context) (node.World, error) { return node.World{}, nil }
+	ps.deps.Observe = func(context.Context) (node.World, error) { return node.World{}, nil }
 	if err := ps.beforePatroniStart(t.Context()); err == nil || !strings.Contains(err.Error(), "cannot be read yet") {
 		t.Errorf("before Patroni: %v", err)
 	}

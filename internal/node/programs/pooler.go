@@ -127,7 +127,7 @@ func (m *Manager) ReconcilePooler(ctx context.Context, w node.World) error {
 	m.n.ProblemContext(ctx, api.CodePoolerCancel, m.startCancelRelay(ctx, user))
 	p := m.pooler.process.Load()
 	if p == nil {
-		if p, err = supervisor.New(m.poolerSpec(user), m.host.Log); err != nil {
+		if p, err = supervisor.New(m.poolerSpec(user), m.deps.Log); err != nil {
 			return fmt.Errorf("prepare PgBouncer: %w", err)
 		}
 		m.pooler.process.Store(p)
@@ -137,7 +137,7 @@ func (m *Manager) ReconcilePooler(ctx context.Context, w node.World) error {
 	m.pooler.stale = m.pooler.stale || changed
 	switch p.Status().State {
 	case supervisor.Stopped:
-		if err := m.host.Holds.start(ctx, p); err != nil {
+		if err := m.deps.Holds.start(ctx, p); err != nil {
 			return err
 		}
 	case supervisor.Running:

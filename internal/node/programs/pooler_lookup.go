@@ -56,7 +56,7 @@ func (m *Manager) choosePoolerLookup(ctx context.Context, w node.World) pgbounce
 	if bytes.Contains(text, []byte(pgbouncer.FormerLookup.AuthQuery())) {
 		configured = pgbouncer.FormerLookup
 	}
-	if wanted == configured || primaryErr != nil || m.host.OnTrial() || m.probePoolerLogin(ctx, wanted) != nil {
+	if wanted == configured || primaryErr != nil || m.deps.OnTrial() || m.probePoolerLogin(ctx, wanted) != nil {
 		return configured
 	}
 	return wanted

@@ -28,7 +28,7 @@ const settingsQueryTimeout = 5 * time.Second
 
 // MarkSettingsApplied records w's settings revision as applied if the reconcile pass had no problems.
 func (m *Manager) MarkSettingsApplied(w node.World) {
-	if len(m.n.ProblemsOf(m.host.SettingsParts...)) > 0 {
+	if len(m.n.ProblemsOf(m.deps.SettingsParts...)) > 0 {
 		return
 	}
 	m.mu.Lock()
@@ -46,7 +46,7 @@ func (m *Manager) SettingsState(ctx context.Context) api.SettingsState {
 	m.mu.Lock()
 	s.Rev = m.appliedRev
 	m.mu.Unlock()
-	s.Problems = m.n.ProblemsOf(m.host.SettingsParts...)
+	s.Problems = m.n.ProblemsOf(m.deps.SettingsParts...)
 	ctx, cancel := context.WithTimeout(ctx, settingsQueryTimeout)
 	defer cancel()
 	if err := m.readCatalog(ctx, &s, cfg); err != nil {

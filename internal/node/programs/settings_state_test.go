@@ -20,7 +20,7 @@ func TestSettingsState(t *testing.T) {
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.Chown(dir, int(ps.host.Owners.Postgres.UID), int(ps.host.Owners.Postgres.GID)); err != nil {
+		if err := os.Chown(dir, int(ps.deps.Owners.Postgres.UID), int(ps.deps.Owners.Postgres.GID)); err != nil {
 			t.Fatal(err)
 		}
 	}

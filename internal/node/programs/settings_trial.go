@@ -272,7 +272,7 @@ func (m *Manager) createTrialDir() (string, error) {
 				return err
 			}
 		}
-		u := m.host.Owners.Postgres
+		u := m.deps.Owners.Postgres
 		for _, d := range []string{filepath.Join(data, "global"), data} {
 			if err := os.Lchown(d, int(u.UID), int(u.GID)); err != nil {
 				return fmt.Errorf("prepare the trial: %w", err)
@@ -291,7 +291,7 @@ func trialConfPath(dir string) string { return filepath.Join(dir, "postgresql.co
 func trialDataDir(dir string) string { return filepath.Join(dir, "data") }
 
 func (m *Manager) writeTrialFile(path string, data []byte) error {
-	u := m.host.Owners.Postgres
+	u := m.deps.Owners.Postgres
 	return fsx.WriteFile(path, data, 0o600, int(u.UID), int(u.GID))
 }
 

@@ -49,7 +49,7 @@ func newTrialManager(t *testing.T) *Manager {
 	if err := os.Chmod(filepath.Dir(filepath.Dir(p.Lib)), 0o711); err != nil {
 		t.Fatal(err)
 	}
-	ps.host.Owners, ps.n.Config.Postgres.DataDir = o, filepath.Join(p.Lib, "data")
+	ps.deps.Owners, ps.n.Config.Postgres.DataDir = o, filepath.Join(p.Lib, "data")
 	for _, d := range []string{p.PatroniDir(), filepath.Join(ps.n.Config.Postgres.DataDir, "global")} {
 		if err := os.MkdirAll(d, 0o755); err != nil {
 			t.Fatal(err)
@@ -77,7 +77,7 @@ func TestTrialDir(t *testing.T) {
 		t.Errorf("the directory of the trial belongs to %d: root writes there again", got)
 	}
 	for _, name := range []string{"", "global", "PG_VERSION", "global/pg_control"} {
-		if got := owner(filepath.Join(trialDataDir(dir), name)); got != ps.host.Owners.Postgres.UID {
+		if got := owner(filepath.Join(trialDataDir(dir), name)); got != ps.deps.Owners.Postgres.UID {
 			t.Errorf("data/%s belongs to %d", name, got)
 		}
 	}
@@ -157,7 +157,7 @@ func newScriptedManager(t *testing.T, script string) *Manager {
 	ps := newTrialManager(t)
 	self := cluster.Member{Name: "n1", Role: cluster.RoleData, Addr: ps.n.Config.Address, Ports: ps.n.Config.Ports}
 	ps.n.SetWorld(node.World{Members: []cluster.Member{self}, Secrets: &cluster.Secrets{PatroniREST: "x"}})
-	ps.host.EtcdAddr, ps.version, ps.n.PKI = "127.0.0.1:2379", patroni.Version{Major: 4}, install.PKIDir(ps.n.Paths, ps.host.Owners)
+	ps.deps.EtcdAddr, ps.version, ps.n.PKI = "127.0.0.1:2379", patroni.Version{Major: 4}, install.PKIDir(ps.n.Paths, ps.deps.Owners)
 	ps.n.Config.Postgres.BinDir = filepath.Join(ps.n.Paths.Lib, fmt.Sprint(installedPostgres(t).Major), "bin")
 	path := filepath.Join(ps.n.Config.Postgres.BinDir, "postgres")
 	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte("#!/bin/sh\n"+script), 0o755)); err != nil {
@@ -171,7 +171,7 @@ func TestTrialScalesToManyParameters(t *testing.T) {
 	ps := newScriptedManager(t, `echo >>"${0%/*}/runs"; echo 8`)
 	runs := filepath.Join(ps.n.Config.Postgres.BinDir, "runs")
 	writeFile(t, runs, "")
-	if err := os.Chown(runs, int(ps.host.Owners.Postgres.UID), -1); err != nil {
+	if err := os.Chown(runs, int(ps.deps.Owners.Postgres.UID), -1); err != nil {
 		t.Fatal(err)
 	}
 	trial := SettingsTrial{Settings: cluster.Settings{Postgres: map[string]string{}}}

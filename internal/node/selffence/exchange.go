@@ -209,7 +209,7 @@ func (m *Monitor) awaitAnnouncement(ctx context.Context, silent []cluster.Member
 	ctx, cancel := context.WithTimeout(ctx, node.MarkExchangeInterval.Active()+node.PeerTimeout+node.SiteDelay)
 	defer cancel()
 	// A running PostgreSQL shows that only the daemon has restarted. Its write lease must not lapse.
-	poll.Holds(ctx, 100*time.Millisecond, 0, func() bool { return !m.hasJoinedNewest() || m.host.Position() != 0 })
+	poll.Holds(ctx, 100*time.Millisecond, 0, func() bool { return !m.hasJoinedNewest() || m.deps.Position() != 0 })
 }
 
 // advanceMark writes the first mark of this run, or increments it. It does nothing on a host without the node's address. That
@@ -245,7 +245,7 @@ func (m *Monitor) ExchangeJob() schedule.Job {
 	var last, lastFormer time.Time
 	var markedPosition uint64 // WAL position at the last mark
 	exchange := func(ctx context.Context) error {
-		position := m.host.Position()
+		position := m.deps.Position()
 		marksDue := m.Fenced() == nil && (position != markedPosition || m.Pacer.IsDue(node.MarkExchangeInterval, last))
 		if marksDue {
 			last, markedPosition = time.Now(), position

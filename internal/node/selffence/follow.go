@@ -100,7 +100,7 @@ func (m *Monitor) supersede(g Generation) {
 	}
 	switch {
 	case follows:
-		m.host.SupersedeGate(true) // before the write, which may fail
+		m.deps.SupersedeGate(true) // before the write, which may fail
 		m.following = &g
 		m.Log.Warn("following a new generation", "generation", g.Number, "started_by", g.By)
 		signal(m.followingCh)

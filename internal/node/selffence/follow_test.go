@@ -60,7 +60,7 @@ func TestFollowOrFence(t *testing.T) {
 func TestFollowerInformsItsSite(t *testing.T) {
 	n1, n2, r1 := siteHost(t, "n1"), siteHost(t, "n2"), siteHost(t, "r1")
 	closed := false
-	n1.host.SupersedeGate = func(superseded bool) { closed = superseded }
+	n1.deps.SupersedeGate = func(superseded bool) { closed = superseded }
 	g := r1.begin("west", "n1", "n2")
 	exchange(r1, n2)
 	if got := node.MemberNames(n2.uninformedMembers()); len(got) != 1 || got[0] != "n1" {

@@ -143,7 +143,7 @@ func (m *Monitor) JoinGeneration(g Generation, peerURL string) error {
 		return fmt.Errorf("note generation: %w", err)
 	}
 	if m.following != f.Following {
-		m.host.SupersedeGate(false)
+		m.deps.SupersedeGate(false)
 	}
 	m.generation, m.following, m.joinPeer = g, f.Following, peerURL
 	m.publish()
@@ -162,9 +162,9 @@ func (m *Monitor) Resume() error {
 	}
 	m.fence, m.successor, m.fencedCh = nil, nil, make(chan struct{})
 	m.removal.Store(nil)
-	m.host.FenceGate("")
+	m.deps.FenceGate("")
 	for range m.startBlocks.Swap(0) {
-		m.host.Holds.UnblockStarts()
+		m.deps.Holds.UnblockStarts()
 	}
 	for _, code := range []api.Code{api.CodeFenced, api.CodeFencedStop, api.CodeFencedFile, api.CodeRemoved, api.CodeRemovedStop} {
 		m.Problem(code, nil)
@@ -174,7 +174,7 @@ func (m *Monitor) Resume() error {
 
 // blockStarts keeps the managed processes stopped until [Monitor.Resume].
 func (m *Monitor) blockStarts() {
-	m.host.Holds.BlockStarts()
+	m.deps.Holds.BlockStarts()
 	m.startBlocks.Add(1)
 }
 
@@ -190,7 +190,7 @@ func (m *Monitor) fenceNode(f Fence) {
 	f.At = time.Now().UTC()
 	m.fence = &f
 	// Close the gate before the write, which may fail.
-	m.host.FenceGate(f.Text)
+	m.deps.FenceGate(f.Text)
 	if earlier == nil {
 		close(m.fencedCh)
 	}
@@ -217,7 +217,7 @@ func (m *Monitor) StopIfFenced(ctx context.Context) error {
 	m.SetEtcdState("out of service")
 	m.SetWaitReason("out of service: " + f.Text)
 	m.Problem(api.CodeFenced, errors.New(f.Text))
-	m.host.FenceGate(f.Text)
+	m.deps.FenceGate(f.Text)
 	m.stopProcesses(ctx, api.CodeFencedStop)
 	return nil
 }
@@ -325,7 +325,7 @@ func (m *Monitor) Reconcile(w node.World) error {
 	if read := (&roster{Generation: g.Ref(), Revision: w.Revision, Members: w.Members}); read.isOf(m.Newest()) {
 		m.roster.Store(read)
 	}
-	return m.RecordKnownState(w, w.Record, w.Revision, m.host.Position())
+	return m.RecordKnownState(w, w.Record, w.Revision, m.deps.Position())
 }
 
 // LostMembers returns the members that a quorum recovery dropped.

@@ -169,7 +169,7 @@ func TestMarksSlowDownWhenIdle(t *testing.T) {
 		h := newHost(t, "n1", t.TempDir())
 		h.Config.Address = netip.MustParseAddr("127.0.0.1")
 		var position atomic.Uint64
-		h.host.Position = position.Load
+		h.deps.Position = position.Load
 		wait.Run(t, schedule.New(h.Log, h.ExchangeJob()).Run)
 		time.Sleep(time.Minute + time.Second) // long enough to become idle
 		for _, c := range []struct {

@@ -204,13 +204,13 @@ func (m *Monitor) stopAfterRemoval(ctx context.Context, r config.Removal) {
 	if err := systemd.NotifyStatus(text + ": " + config.RemovalRemedy); err != nil {
 		m.Log.Warn("cannot notify systemd", "err", err)
 	}
-	m.host.StopEtcd()
+	m.deps.StopEtcd()
 	m.stopProcesses(ctx, api.CodeRemovedStop)
 }
 
 // OnEtcdRemoved stops the managed processes when etcd reports this member's removal. Peers are queried only for the details.
 func (m *Monitor) OnEtcdRemoved(ctx context.Context) {
-	m.host.Holds.BlockStarts()
+	m.deps.Holds.BlockStarts()
 	m.recheckFor(forever)
 	m.stopProcesses(ctx, api.CodeRemovedStop)
 }
@@ -223,5 +223,5 @@ func (m *Monitor) removedStatus(r config.Removal) api.Status {
 func (m *Monitor) stopProcesses(ctx context.Context, code api.Code) {
 	stopCtx, cancel := stall.WithLimit(ctx, stopStallLimit)
 	defer cancel()
-	m.ProblemContext(ctx, code, m.host.Programs.Stop(stopCtx))
+	m.ProblemContext(ctx, code, m.deps.Programs.Stop(stopCtx))
 }

@@ -17,8 +17,8 @@ import (
 	"pgha/internal/node/programs"
 )
 
-// Host holds the dependencies that the daemon provides.
-type Host struct {
+// Deps holds the dependencies that the daemon provides.
+type Deps struct {
 	Holds *programs.Holds
 	// Programs returns nil on a witness.
 	Programs *programs.Manager
@@ -34,7 +34,7 @@ type Host struct {
 // Monitor tracks whether this node may serve, and takes it out of service otherwise.
 type Monitor struct {
 	*node.Node
-	host Host
+	deps Deps
 	// call sends a request to a peer. The simulation replaces it.
 	call func(ctx context.Context, peer cluster.Member, path string, in, out any) error
 
@@ -64,11 +64,11 @@ type Monitor struct {
 }
 
 // New returns a Monitor for n. Call Load before using it.
-func New(n *node.Node, host Host) *Monitor {
+func New(n *node.Node, deps Deps) *Monitor {
 	call := func(ctx context.Context, peer cluster.Member, path string, in, out any) error {
 		return n.Peers.Call(ctx, http.MethodPost, peer.APIAddr(), path, in, out)
 	}
-	return &Monitor{Node: n, host: host, call: call, acks: map[string]string{}, fencedCh: make(chan struct{}),
+	return &Monitor{Node: n, deps: deps, call: call, acks: map[string]string{}, fencedCh: make(chan struct{}),
 		informed: map[string]string{}, followingCh: make(chan struct{}, 1), announceCh: make(chan struct{}, 1)}
 }
 

@@ -16,7 +16,7 @@ import (
 func newInstalledMonitor(t *testing.T) *Monitor {
 	t.Helper()
 	var s *Monitor
-	return attachMonitor(t, &s, founder.New(t, fakeNodeHost(&s)))
+	return attachMonitor(t, &s, founder.New(t, fakeNodeDeps(&s)))
 }
 
 func TestFenceSurvivesRestart(t *testing.T) {
@@ -29,7 +29,7 @@ func TestFenceSurvivesRestart(t *testing.T) {
 		t.Fatal("barred by its equal")
 	}
 	n.processMessage("n2", exchangeMessage{Generation: Generation{Number: 2, ID: "x", By: "n2", At: time.Unix(0, 0)}})
-	wait.Until(t, "the node is barred", func() bool { return n.Fenced() != nil && n.host.Holds.StartsBlocked() })
+	wait.Until(t, "the node is barred", func() bool { return n.Fenced() != nil && n.deps.Holds.StartsBlocked() })
 	restarted := loadMonitor(t, n.Paths, n.Config, n.State)
 	b := restarted.Fenced()
 	if b == nil || !strings.Contains(b.Text, "generation 1 of cluster") ||

@@ -17,11 +17,11 @@ import (
 func loadMonitor(t *testing.T, p config.Paths, cfg config.File, state config.State) *Monitor {
 	t.Helper()
 	var s *Monitor
-	return attachMonitor(t, &s, node.New(p, cfg, state, slog.New(slog.DiscardHandler), fakeNodeHost(&s)))
+	return attachMonitor(t, &s, node.New(p, cfg, state, slog.New(slog.DiscardHandler), fakeNodeDeps(&s)))
 }
 
-func fakeNodeHost(s **Monitor) node.Host {
-	return node.Host{
+func fakeNodeDeps(s **Monitor) node.Deps {
+	return node.Deps{
 		Status: func(context.Context) api.Status { return *(*s).OutOfService() },
 		Etcd: func(context.Context) (api.EtcdStatus, error) {
 			return api.EtcdStatus{}, errors.New("etcd does not run")
@@ -31,7 +31,7 @@ func fakeNodeHost(s **Monitor) node.Host {
 
 func attachMonitor(t *testing.T, s **Monitor, n *node.Node) *Monitor {
 	t.Helper()
-	*s = New(n, Host{
+	*s = New(n, Deps{
 		Holds:     &programs.Holds{},
 		FenceGate: func(string) {}, SupersedeGate: func(bool) {}, StopEtcd: func() {}, Position: func() uint64 { return 0 },
 	})

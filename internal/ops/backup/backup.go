@@ -29,7 +29,7 @@ import (
 // Manager runs one node's share of the cluster's backups and WAL archiving.
 type Manager struct {
 	n        *node.Node
-	host     Host
+	deps     Deps
 	running  runningBackup
 	settings settingsCache
 	sas      sasCache
@@ -49,13 +49,13 @@ type Manager struct {
 }
 
 // New returns a Manager. It starts no background work.
-func New(n *node.Node, host Host) *Manager {
-	m := &Manager{n: n, host: host, startedAt: time.Now()}
-	if host.Settings == nil {
-		m.host.Settings = func() Settings { s, _, _ := m.Settings(); return s }
+func New(n *node.Node, deps Deps) *Manager {
+	m := &Manager{n: n, deps: deps, startedAt: time.Now()}
+	if deps.Settings == nil {
+		m.deps.Settings = func() Settings { s, _, _ := m.Settings(); return s }
 	}
-	if host.Engine == nil {
-		m.host.Engine, m.host.FreeSpace = m.engine, m.freeSpace
+	if deps.Engine == nil {
+		m.deps.Engine, m.deps.FreeSpace = m.engine, m.freeSpace
 	}
 	return m
 }
@@ -78,7 +78,7 @@ func (m *Manager) observe(ctx context.Context, n *node.Node) (observation, error
 
 // chooseNodeAndKind selects the node and the backup type. The first backup is always full.
 func (m *Manager) chooseNodeAndKind(o observation, req api.BackupRequest) (name string, kind backupKind, err error) {
-	if name, err = decideNode(o, m.host.Settings().From); err != nil {
+	if name, err = decideNode(o, m.deps.Settings().From); err != nil {
 		return "", kindNone, err
 	}
 	s := o.nodes[name]

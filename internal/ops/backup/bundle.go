@@ -21,7 +21,7 @@ import (
 type Bundle struct {
 	// SegmentSize is the size of the WAL files.
 	SegmentSize uint64 `json:"wal_segment_size"`
-	State       []byte `json:"state"` // from [Host.State]
+	State       []byte `json:"state"` // from [Deps.State]
 	// Generation is the writer's, without its former members.
 	Generation selffence.Generation `json:"generation"`
 	// Legacy is true for a bundle in a backup's directory. The version of pgha that wrote it reads no other bundles.
@@ -66,7 +66,7 @@ var bundleWriteMu sync.Mutex
 // With local backups, the second copy is the other node's.
 func (m *Manager) storeBundle(ctx context.Context, engine Engine, repo int) error {
 	store, ok := engine.(attacher)
-	if !ok || m.host.State == nil {
+	if !ok || m.deps.State == nil {
 		return nil
 	}
 	if repo != externalRepo {
@@ -74,7 +74,7 @@ func (m *Manager) storeBundle(ctx context.Context, engine Engine, repo int) erro
 	}
 	bundleWriteMu.Lock()
 	defer bundleWriteMu.Unlock()
-	g := m.host.Generation()
+	g := m.deps.Generation()
 	data, err := m.sealBundle(ctx, g)
 	if err != nil {
 		return err
@@ -89,7 +89,7 @@ func (m *Manager) storeBundle(ctx context.Context, engine Engine, repo int) erro
 // sealBundle returns the encrypted bundle of the cluster's present state.
 func (m *Manager) sealBundle(ctx context.Context, g selffence.Generation) ([]byte, error) {
 	g.Former = nil
-	state, err := m.host.State(ctx)
+	state, err := m.deps.State(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -192,7 +192,7 @@ func (k RecoveryKey) decryptBundle(data []byte, readErr error) (out Bundle, err 
 // that their cluster was restored elsewhere. If a bundle is damaged, or all are of earlier generations, it stores a new one.
 func (m *Manager) checkBundles(ctx context.Context, engine Engine, repo int, backups []pgbackrest.Backup) error {
 	store, ok := engine.(attacher)
-	if !ok || repo != externalRepo || m.host.ObserveGeneration == nil || m.host.Generation().Number == 0 || len(backups) == 0 {
+	if !ok || repo != externalRepo || m.deps.ObserveGeneration == nil || m.deps.Generation().Number == 0 || len(backups) == 0 {
 		return nil
 	}
 	if outdated, err := m.observeBundles(ctx, store, backups); err != nil || !outdated {
@@ -218,7 +218,7 @@ func (m *Manager) observeBundles(ctx context.Context, store attacher, backups []
 		case isRival:
 			rival = &bundle.Generation
 		default:
-			outdated = m.host.ObserveGeneration(bundle.Generation) && outdated
+			outdated = m.deps.ObserveGeneration(bundle.Generation) && outdated
 		}
 	}
 	if err != nil {

@@ -60,8 +60,8 @@ func bundleWriter(t *testing.T, state *string, generation *uint64) (*Manager, Re
 	t.Helper()
 	_, b := newNode(t, cluster.RoleData, &fakeEngine{}, -1)
 	b.n.EncryptionKey = &cluster.SealingKey{1}
-	b.host.State = func(context.Context) ([]byte, error) { return []byte(*state), nil }
-	b.host.Generation = func() selffence.Generation { return selffence.Generation{Number: *generation} }
+	b.deps.State = func(context.Context) ([]byte, error) { return []byte(*state), nil }
+	b.deps.Generation = func() selffence.Generation { return selffence.Generation{Number: *generation} }
 	key, err := b.bundleKey()
 	must.Succeed(t, err)
 	return b, RecoveryKey{ClusterID: b.n.State.ClusterID, State: key}
@@ -71,7 +71,7 @@ func TestBundles(t *testing.T) {
 	var state string
 	generation := uint64(1)
 	b, key := bundleWriter(t, &state, &generation)
-	name := bundleName(b.n.Config.Name, b.host.Generation())
+	name := bundleName(b.n.Config.Name, b.deps.Generation())
 	encrypt := func(text string) []byte {
 		state = text
 		store := fakeAttacher{files: map[string][]byte{}}
@@ -137,7 +137,7 @@ func TestBundleOfLaterGeneration(t *testing.T) {
 	state, generation := "state", uint64(1)
 	b, _ := bundleWriter(t, &state, &generation)
 	var observed []uint64
-	b.host.ObserveGeneration = func(g selffence.Generation) bool {
+	b.deps.ObserveGeneration = func(g selffence.Generation) bool {
 		observed = append(observed, g.Number)
 		return g.Number < generation
 	}

@@ -37,7 +37,7 @@ func (m *Manager) ServeChannel(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
-	u := m.host.User()
+	u := m.deps.User()
 	if err := errors.Join(os.Chmod(path, 0o600), os.Chown(path, int(u.Uid), int(u.Gid))); err != nil {
 		return fmt.Errorf("give socket to pgBackRest: %w", err)
 	}
@@ -172,5 +172,5 @@ case "$*" in *" archive-push:remote")
 	exit 1
 esac
 exec "$@"
-`, quote(m.host.Executable), quote(m.n.Paths.BackupSocket()))
+`, quote(m.deps.Executable), quote(m.n.Paths.BackupSocket()))
 }

@@ -59,7 +59,7 @@ func (m *Manager) listReaders(ctx context.Context) (out []reader) {
 // presumeClaims returns the likely claims of a node that did not list them.
 func (m *Manager) presumeClaims(ctx context.Context, name string, err error) []api.Claim {
 	if refusal, ok := errors.AsType[*cluster.Error](err); ok && refusal.Code == cluster.CodeBadRequest {
-		return m.host.OlderClaims(ctx, m.n, name)
+		return m.deps.OlderClaims(ctx, m.n, name)
 	}
 	v, _ := m.settings.get()
 	return decidePresumed(name, m.n.Peers.LastReport(name).Claims, m.repoNodeState(name).silentFor, v.usesLocalRepos())

@@ -136,7 +136,7 @@ func TestDecidePresumed(t *testing.T) {
 func TestPresumedClaims(t *testing.T) {
 	n, m := newNode(t, cluster.RoleData, nil, -1)
 	last := []api.Claim{{Reads: true, Backup: "F2"}}
-	m.host.OlderClaims = func(context.Context, *node.Node, string) []api.Claim { return last }
+	m.deps.OlderClaims = func(context.Context, *node.Node, string) []api.Claim { return last }
 	n.Peers.RecordReports(map[string]api.Report{
 		"silent": {At: time.Now().Add(-time.Hour), Claims: last}, "lost": {At: time.Now().Add(-silentClaimTTL), Claims: last},
 	})
@@ -223,7 +223,7 @@ func TestGivenUpBackupLeavesNoFiles(t *testing.T) {
 	n.Paths.Lib = t.TempDir()
 	dir := filepath.Join(localRepoDir(n), "backup", pgbackrest.Stanza, "20260103-020000F")
 	engine := fillingEngine{&fakeEngine{backups: parseBackups("F1 F2")}, m, dir}
-	m.host.Engine = func() (Engine, int) { return engine, externalRepo }
+	m.deps.Engine = func() (Engine, int) { return engine, externalRepo }
 	_, err := m.takeBackup(t.Context(), Request{Full: true})
 	checkError(t, "the backup", err, "was given up")
 	if _, err := os.Stat(dir); err == nil || len(engine.backups) != 2 || len(n.Claims()) > 0 {

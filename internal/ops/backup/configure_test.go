@@ -14,7 +14,7 @@ import (
 func TestBuildConfig(t *testing.T) {
 	file := config.Default()
 	file.Name, file.Role, file.Postgres.DataDir = "n2", cluster.RoleData, "/var/lib/pgha/postgres/15/data"
-	n := node.New(config.DefaultPaths(), file, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
+	n := node.New(config.DefaultPaths(), file, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Deps{})
 	for _, tc := range []struct {
 		name     string
 		settings Settings

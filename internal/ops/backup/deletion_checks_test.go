@@ -127,7 +127,7 @@ func TestUnfinishedCheckKeepsBackups(t *testing.T) {
 func TestUnreadStateKeepsBackups(t *testing.T) {
 	engine := &fakeEngine{backups: parseBackups("F1 F2 F3")}
 	n, m := newNode(t, cluster.RoleData, engine, 0)
-	m.host.FreeSpace = func() int64 { return gb }
+	m.deps.FreeSpace = func() int64 { return gb }
 	fresh := n.World()
 	n.SetWorld(node.World{})
 	m.reclaimSpace(t.Context(), func() deletionFacts { return deletionFacts{shortfall: 1} })

@@ -483,7 +483,7 @@ func awaitArchiveCommand(ctx context.Context, n *node.Node, m cluster.Member, ma
 // connectRepo runs [ConnectTask] on this node.
 func (m *Manager) connectRepo(ctx context.Context, req ConnectRequest) (out ConnectResponse, err error) {
 	if _, err := os.Stat(pgbackrest.Program); errors.Is(err, fs.ErrNotExist) {
-		if err := m.host.Install(ctx); err != nil {
+		if err := m.deps.Install(ctx); err != nil {
 			m.n.Log.Warn("pgBackRest cannot be installed", "err", err)
 			return out, cluster.Errorf(cluster.CodeConflict, "pgBackRest cannot be installed (%s): install the package pgbackrest there",
 				aptErrorLine(err.Error()))
@@ -536,7 +536,7 @@ func aptErrorLine(text string) string {
 
 // checkLocalSpace returns an error if a backup does not fit on this node's disk.
 func (m *Manager) checkLocalSpace(ctx context.Context) error {
-	size, err := m.host.DatabaseSize(ctx)
+	size, err := m.deps.DatabaseSize(ctx)
 	if err != nil {
 		return err
 	}

@@ -50,10 +50,10 @@ func newNodeWithEtcd(t *testing.T, s config.State) (*node.Node, *Manager) {
 	key, err := cluster.NewSealingKey()
 	must.Succeed(t, err)
 	n := node.New(config.Paths{Lib: t.TempDir(), Run: t.TempDir()}, config.File{Name: "n1", Role: cluster.RoleData}, s,
-		slog.New(slog.DiscardHandler), node.Host{Status: func(context.Context) api.Status { return api.Status{} }})
+		slog.New(slog.DiscardHandler), node.Deps{Status: func(context.Context) api.Status { return api.Status{} }})
 	n.EncryptionKey = &key
 	withEtcd(t, n)
-	return n, New(n, Host{User: func() *syscall.Credential {
+	return n, New(n, Deps{User: func() *syscall.Credential {
 		return &syscall.Credential{Uid: uint32(os.Getuid()), Gid: uint32(os.Getgid())}
 	}})
 }
@@ -131,7 +131,7 @@ func TestSettingsInEtcd(t *testing.T) {
 		t.Errorf("after they were switched on: %+v, %q", status, b.ArchiveCommand(nil))
 	}
 	// A node that starts without a quorum uses its copy on disk.
-	restarted := New(n, Host{})
+	restarted := New(n, Deps{})
 	must.Succeed(t, restarted.Load())
 	if restarted.ArchiveCommand(nil) != b.ArchiveCommand(nil) {
 		t.Errorf("after a start archive_command is %q", restarted.ArchiveCommand(nil))

@@ -72,12 +72,12 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 
 	file := config.Default()
 	file.Name, file.Role, file.Postgres.DataDir = "n1", cluster.RoleData, data
-	n := node.New(paths, file, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
+	n := node.New(paths, file, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Deps{})
 	key, err := cluster.NewSealingKey()
 	must.Succeed(t, err)
 	n.EncryptionKey = &key
 	b := New(n,
-		Host{User: func() *syscall.Credential { return user }, DatabaseSize: func(context.Context) (int64, error) { return 1 << 20, nil }})
+		Deps{User: func() *syscall.Credential { return user }, DatabaseSize: func(context.Context) (int64, error) { return 1 << 20, nil }})
 
 	req := ConnectRequest{Settings: Settings{Store: "file://" + store}, Secrets: Secrets{Passphrase: "open sesame"}}
 	_, err = b.connectRepo(t.Context(), req)

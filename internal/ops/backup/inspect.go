@@ -14,7 +14,7 @@ const inspectTimeout = 6 * time.Second
 
 // InspectRepository checks the repository's reachability and free space from this node.
 func (m *Manager) InspectRepository(ctx context.Context) api.StoreLook {
-	engine, repo := m.host.Engine()
+	engine, repo := m.deps.Engine()
 	if engine == nil {
 		return api.StoreLook{}
 	}
@@ -27,7 +27,7 @@ func (m *Manager) InspectRepository(ctx context.Context) api.StoreLook {
 		return out
 	}
 	out.TemporaryDir = m.temporaryRepoDir() // after the read, which detects a hung mount
-	size, err := m.host.DatabaseSize(ctx)
+	size, err := m.deps.DatabaseSize(ctx)
 	if err != nil && len(info.Backups) == 0 {
 		return out // the first backup's size cannot be estimated
 	}

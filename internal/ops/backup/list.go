@@ -10,7 +10,7 @@ import (
 
 // ListRepository lists the backups in the repository. All nodes get the same result.
 func (m *Manager) ListRepository(ctx context.Context) ([]api.Backup, error) {
-	engine, repo := m.host.Engine()
+	engine, repo := m.deps.Engine()
 	if engine == nil {
 		return nil, cluster.Errorf(cluster.CodeConflict, "backups are off: pgha backup on")
 	}

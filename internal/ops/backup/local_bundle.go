@@ -52,7 +52,7 @@ func (m *Manager) localBundleJob() schedule.Job {
 		Name: "store the recovery bundle on this disk", Every: pollInterval,
 		While: func() bool {
 			v, _ = m.settings.get()
-			return v.On && v.usesLocalRepos() && v.repoNumber(m.n.Config.Name) != 0 && m.host.Generation().Number > 0
+			return v.On && v.usesLocalRepos() && v.repoNumber(m.n.Config.Name) != 0 && m.deps.Generation().Number > 0
 		},
 		Run: func(ctx context.Context) error {
 			w := m.n.World()
@@ -87,7 +87,7 @@ func isOwn(info fs.FileInfo) bool {
 func (m *Manager) storeLocalBundle(ctx context.Context) error {
 	bundleWriteMu.Lock()
 	defer bundleWriteMu.Unlock()
-	data, err := m.sealBundle(ctx, m.host.Generation())
+	data, err := m.sealBundle(ctx, m.deps.Generation())
 	if err != nil {
 		return err
 	}

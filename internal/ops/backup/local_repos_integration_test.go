@@ -74,10 +74,10 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 		}
 		file := config.Default()
 		file.Name, file.Role, file.Postgres.DataDir = name, cluster.RoleData, filepath.Join(dir, name, "data")
-		n := node.New(paths, file, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
+		n := node.New(paths, file, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Deps{})
 		n.EncryptionKey = &key
 		n.SetWorld(node.World{Members: members})
-		b := New(n, Host{User: func() *syscall.Credential { return user }, Executable: program,
+		b := New(n, Deps{User: func() *syscall.Credential { return user }, Executable: program,
 			DatabaseSize: func(context.Context) (int64, error) { return 1 << 20, nil }})
 		b.settings.value = v
 		_, err := b.writeConfig(paths.BackupConf(), v, nil)

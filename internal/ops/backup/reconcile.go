@@ -56,7 +56,7 @@ func (m *Manager) installInBackground(ctx context.Context) {
 	}
 	go func() {
 		defer m.installing.Store(false)
-		err := m.host.Install(ctx)
+		err := m.deps.Install(ctx)
 		m.n.ProblemContext(ctx, api.CodeBackupInstall, err)
 		if err != nil {
 			poll.Sleep(ctx, installRetryDelay)
@@ -67,7 +67,7 @@ func (m *Manager) installInBackground(ctx context.Context) {
 
 // makeDirs creates the backup directories. The PostgreSQL user needs access, because it runs pgBackRest.
 func (m *Manager) makeDirs() error {
-	u := m.host.User()
+	u := m.deps.User()
 	return errors.Join(fsx.MakeDir(m.n.Paths.Backup(), 0o750, 0, int(u.Gid)),
 		fsx.MakeDir(m.n.Paths.BackupRun(), 0o700, int(u.Uid), int(u.Gid)))
 }
@@ -92,7 +92,7 @@ func (m *Manager) writeConfig(path string, v storedSettings, modify func(*pgback
 	}
 	c, repo, err := m.buildConfig(v)
 	if err == nil && v.Settings.Store == "" {
-		u := m.host.User()
+		u := m.deps.User()
 		err = fsx.MakeDir(localRepoDir(m.n), 0o700, int(u.Uid), int(u.Gid))
 	}
 	if err != nil {
@@ -115,18 +115,18 @@ func (m *Manager) writeIfChanged(path, text string, mode fs.FileMode) error {
 	if old, err := os.ReadFile(path); err == nil && string(old) == text {
 		return nil
 	}
-	return fsx.WriteFile(path, []byte(text), mode, 0, int(m.host.User().Gid))
+	return fsx.WriteFile(path, []byte(text), mode, 0, int(m.deps.User().Gid))
 }
 
 func (m *Manager) runner(config string) pgbackrest.Runner {
 	var user *syscall.Credential
 	if os.Geteuid() == 0 {
-		user = m.host.User()
+		user = m.deps.User()
 	}
-	return pgbackrest.Runner{Config: config, User: user, Command: m.host.Command, Major: m.n.Config.PGMajor()}
+	return pgbackrest.Runner{Config: config, User: user, Command: m.deps.Command, Major: m.n.Config.PGMajor()}
 }
 
-// engine is the default for [Host.Engine].
+// engine is the default for [Deps.Engine].
 func (m *Manager) engine() (Engine, int) {
 	v, _ := m.settings.get()
 	if !v.On {

@@ -22,7 +22,7 @@ func TestReconcileClearsInstallProblem(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		n, b := newNode(t, cluster.RoleData, nil, -1)
 		n.Paths = config.Paths{Lib: t.TempDir(), Run: t.TempDir()}
-		b.host.User = func() *syscall.Credential { return &syscall.Credential{} }
+		b.deps.User = func() *syscall.Credential { return &syscall.Credential{} }
 		b.settings.value.On = on
 		n.Problem(api.CodeBackupInstall, errors.New("no network"))
 		_ = b.Reconcile(t.Context()) // fails without settings

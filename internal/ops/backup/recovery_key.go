@@ -204,7 +204,7 @@ func (m *Manager) exportRecoveryKey(ctx context.Context) (out api.BackupKey, err
 
 // refreshBundle stores the recovery bundle, and fails if there is no backup to restore with it.
 func (m *Manager) refreshBundle(ctx context.Context) error {
-	engine, repo := m.host.Engine()
+	engine, repo := m.deps.Engine()
 	if engine == nil {
 		return errors.New("backups are off on this node")
 	}

@@ -54,7 +54,7 @@ func (m *Manager) measureWAL(backups []pgbackrest.Backup) (map[string]int64, err
 
 // expire applies the retention to the backups of a repository, and returns those that remain.
 func (m *Manager) expire(ctx context.Context, engine Engine, backups []pgbackrest.Backup) ([]pgbackrest.Backup, error) {
-	f := deletionFacts{retention: time.Duration(m.host.Settings().RetentionDays()) * day}
+	f := deletionFacts{retention: time.Duration(m.deps.Settings().RetentionDays()) * day}
 	survey := m.readClocks(ctx)
 	f.now, f.clock = survey.Times[m.n.Config.Name], survey.Decide(m.n.Config.Name) // the verdict is about this very reading
 	d, remaining, err := m.applyDeletion(ctx, engine, backups, func() deletionFacts { return f })

@@ -45,9 +45,9 @@ func TestRepositoryLifecycle(t *testing.T) {
 	data, socket := mkdir(dir+"/data"), mkdir(n.Paths.PostgresSocket())
 	n.Config.Postgres.DataDir, n.Config.Ports.Postgres = data, 5432
 	var retention []string
-	b.host.User = func() *syscall.Credential { return user }
-	b.host.DatabaseSize = func(context.Context) (int64, error) { return 1 << 20, nil }
-	b.host.Command = func(ctx context.Context, path string, args ...string) *exec.Cmd {
+	b.deps.User = func() *syscall.Credential { return user }
+	b.deps.DatabaseSize = func(context.Context) (int64, error) { return 1 << 20, nil }
+	b.deps.Command = func(ctx context.Context, path string, args ...string) *exec.Cmd {
 		if slices.Contains(args, "backup") {
 			args = append(args, retention...)
 		}
@@ -57,7 +57,7 @@ func TestRepositoryLifecycle(t *testing.T) {
 	}
 	versions, err := host.PostgresBinDirs()
 	must.Succeed(t, err)
-	tools := pgtool.Tools{BinDir: versions[0].BinDir, Command: b.host.Command, Dir: "/"}
+	tools := pgtool.Tools{BinDir: versions[0].BinDir, Command: b.deps.Command, Dir: "/"}
 	run := func(program string, args ...string) string {
 		out, err := tools.Run(context.WithoutCancel(ctx), program, args...)
 		must.Succeed(t, err)

@@ -67,7 +67,7 @@ func newRivalCase(t *testing.T) *rivalCase {
 		Manager: m, later: selffence.Generation{Number: 2, ID: t.Name(), By: "copy", At: time.Now().Add(-time.Hour)},
 		repo: &sharedRepo{fakeAttacher: fakeAttacher{backups, map[string][]byte{}}, backups: backups},
 	}
-	m.host.Engine = func() (Engine, int) { return c.repo, externalRepo }
+	m.deps.Engine = func() (Engine, int) { return c.repo, externalRepo }
 	c.repo.read = readAtOnce(c.archivedAround(2, time.Minute))
 	must.Succeed(t, os.MkdirAll(c.walPath("archive_status"), 0o700))
 	must.Succeed(t, os.WriteFile(c.walPath(firstWAL), nil, 0o600))
@@ -189,7 +189,7 @@ func TestUncheckedGenerationChangesNothing(t *testing.T) {
 		{"a successor", readAtOnce(pgbackrest.Archive{}), "", false, true},
 	} {
 		stops := false
-		c.host.ObserveGeneration = func(selffence.Generation) bool {
+		c.deps.ObserveGeneration = func(selffence.Generation) bool {
 			stops = true
 			return false
 		}
@@ -232,7 +232,7 @@ func TestConflictJob(t *testing.T) {
 		{"the file has just been archived", func(c *rivalCase) {
 			must.Succeed(t, os.Symlink("gone", c.walPath("archive_status/000000020000000000000000.ready")))
 		}, keeps},
-		{"the repository is not configured", func(c *rivalCase) { c.host.Engine = func() (Engine, int) { return nil, 0 } }, keeps},
+		{"the repository is not configured", func(c *rivalCase) { c.deps.Engine = func() (Engine, int) { return nil, 0 } }, keeps},
 		{"it is unreadable", func(c *rivalCase) { c.repo.backups.repoErr = errNoAnswer }, keeps},
 		{"the comparison fails", func(c *rivalCase) { c.repo.compareErr = errNoAnswer }, keeps},
 	} {
@@ -259,8 +259,8 @@ func TestConflictJobRunsOnPrimaryWithExternalRepository(t *testing.T) {
 		{storedSettings{On: true, Settings: external}, true, true}, {storedSettings{On: true, Settings: external}, false, false},
 		{storedSettings{Settings: external}, true, false}, {storedSettings{On: true}, true, false},
 	} {
-		deps := node.Host{Gate: func() gate.Status { return gate.Status{Self: tc.isPrimary, State: gate.Open} }}
-		m := New(node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), deps), Host{})
+		deps := node.Deps{Gate: func() gate.Status { return gate.Status{Self: tc.isPrimary, State: gate.Open} }}
+		m := New(node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), deps), Deps{})
 		m.settings.value = tc.settings
 		if m.conflictJob().While() != tc.want {
 			t.Errorf("%+v", tc)

@@ -17,7 +17,7 @@ import (
 // An archive-push that hangs during a shutdown is killed, and later pushes fail immediately.
 func TestKillSlowPushes(t *testing.T) {
 	dir := t.TempDir()
-	b := New(node.New(config.Paths{Lib: dir, Run: dir}, config.File{}, config.State{}, slog.New(slog.DiscardHandler), node.Host{}), Host{})
+	b := New(node.New(config.Paths{Lib: dir, Run: dir}, config.File{}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{}), Deps{})
 	conf := b.n.Paths.BackupConf()
 	must.Succeed(t, os.MkdirAll(b.n.Paths.Backup(), 0o755))
 	must.Succeed(t, os.WriteFile(conf, nil, 0o600))

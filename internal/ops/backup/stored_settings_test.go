@@ -21,9 +21,9 @@ func TestSettingsLoadWithoutQuorum(t *testing.T) {
 	}
 	start := func() *Manager {
 		n := node.New(paths, config.File{Name: "n1", Role: cluster.RoleData},
-			config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
+			config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Deps{})
 		n.EncryptionKey = &key
-		b := New(n, Host{})
+		b := New(n, Deps{})
 		if err := b.Load(); err != nil {
 			t.Fatal(err)
 		}

@@ -62,8 +62,8 @@ type Engine interface {
 	Remove(ctx context.Context, repo int, label string) error
 }
 
-// Host holds the dependencies that the daemon provides.
-type Host struct {
+// Deps holds the dependencies that the daemon provides.
+type Deps struct {
 	// User returns the PostgreSQL user.
 	User func() *syscall.Credential
 	// Command creates a process that runs as that user, in PostgreSQL's sandbox.
@@ -130,11 +130,11 @@ func (m *Manager) registerTasks() {
 }
 
 func (m *Manager) state(ctx context.Context) (State, error) {
-	engine, repo := m.host.Engine()
+	engine, repo := m.deps.Engine()
 	if engine == nil {
 		return State{}, nil
 	}
-	s := State{On: true, AsksPrimary: m.host.CanBackUpReplica}
+	s := State{On: true, AsksPrimary: m.deps.CanBackUpReplica}
 	info, err := readRepoInfo(ctx, engine, repo)
 	if err != nil {
 		s.Problem = err.Error()
@@ -144,7 +144,7 @@ func (m *Manager) state(ctx context.Context) (State, error) {
 	for _, backup := range info.Backups {
 		s.Backups = append(s.Backups, toAPIBackup(backup))
 	}
-	s.Size, err = m.host.DatabaseSize(ctx)
+	s.Size, err = m.deps.DatabaseSize(ctx)
 	return s, err
 }
 
@@ -178,7 +178,7 @@ func toAPIBackup(b pgbackrest.Backup) api.Backup {
 
 // takeBackup takes a backup on this host, if there is enough free space.
 func (m *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, error) {
-	engine, repo := m.host.Engine()
+	engine, repo := m.deps.Engine()
 	if engine == nil {
 		return api.Backup{}, cluster.Errorf(cluster.CodeConflict, "backups are off on %s", m.n.Config.Name)
 	}
@@ -230,7 +230,7 @@ func (m *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 
 // backUpIfSpace runs the engine's backup. It first deletes the oldest backup if the new one needs that space.
 func (m *Manager) backUpIfSpace(ctx context.Context, engine Engine, repo int, req Request) error {
-	size, err := m.host.DatabaseSize(ctx)
+	size, err := m.deps.DatabaseSize(ctx)
 	if err != nil {
 		return err
 	}
@@ -255,7 +255,7 @@ func (m *Manager) backUpIfSpace(ctx context.Context, engine Engine, repo int, re
 		return m.backUpIfSpace(ctx, engine, repo, asFull)
 	}
 	if err != nil {
-		return explainRepoFull(err, m.host.FreeSpace(), segmentSize(m.n.Config.Postgres.DataDir))
+		return explainRepoFull(err, m.deps.FreeSpace(), segmentSize(m.n.Config.Postgres.DataDir))
 	}
 	return nil
 }
@@ -284,7 +284,7 @@ func (m *Manager) planRoom(backups []pgbackrest.Backup, need int64, choose func(
 	dir, _ := m.repoDir()
 	copies := slices.DeleteFunc(m.scratchOnRepoDisk(), func(c api.Claim) bool { return !c.Reads })
 	temporary := int64(diskuse.ListTemporary(m.n.Config.Postgres.DataDir, dir).Total())
-	free := m.host.FreeSpace()
+	free := m.deps.FreeSpace()
 	if free < 0 || free >= need {
 		return deletion{}, nil
 	}

@@ -51,7 +51,7 @@ func TestConnectScriptExitsBeforeChannel(t *testing.T) {
 	dir := t.TempDir()
 	// The shell stands in for pgha, and so runs the file that is named like the command.
 	must.Succeed(t, os.WriteFile(filepath.Join(dir, "backup-channel"), []byte(`read line; echo "$line $3"`), 0o600))
-	b := &Manager{n: &node.Node{}, host: Host{Executable: "/bin/sh"}}
+	b := &Manager{n: &node.Node{}, deps: Deps{Executable: "/bin/sh"}}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", b.connectScript(), "connect", "postgres@n2", "pgbackrest archive-push:remote")
@@ -101,7 +101,7 @@ func TestFullBackupAfterUnreadableBlockMap(t *testing.T) {
 	} {
 		s := &fakeEngine{backups: []pgbackrest.Backup{{Repo: 3, Full: true, StoredSize: 100}, {Repo: 3, StoredSize: 1, Blocks: tc.blocks}}}
 		_, b := newNode(t, cluster.RoleData, s, tc.free)
-		b.host.Engine = func() (Engine, int) { return fullOnlyEngine{s, &pgbackrest.Error{Output: tc.output}}, 3 }
+		b.deps.Engine = func() (Engine, int) { return fullOnlyEngine{s, &pgbackrest.Error{Output: tc.output}}, 3 }
 		if got, err := b.takeBackup(t.Context(), Request{}); got.Full != tc.want || (err == nil) != tc.want {
 			t.Errorf("%+v: got %+v, %v", tc, got, err)
 		}

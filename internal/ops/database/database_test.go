@@ -32,7 +32,7 @@ func TestRefusedBeforeQueryingPostgres(t *testing.T) {
 		{"on a witness", cluster.RoleWitness, `{"name":"app"}`, cluster.CodeBadRequest, "run it on n1"},
 		{"without etcd", cluster.RoleData, `{"name":"app"}`, cluster.CodeUnavailable, "not ready"},
 	} {
-		n := node.New(config.Paths{}, config.File{Name: "n", Role: tc.role}, config.State{}, log, node.Host{})
+		n := node.New(config.Paths{}, config.File{Name: "n", Role: tc.role}, config.State{}, log, node.Deps{})
 		n.SetWorld(node.World{Members: []cluster.Member{{Name: "n1", Role: cluster.RoleData}}})
 		for _, op := range Feature(nil, nil).Operations {
 			r := ops.NewRun(op.Name, "root@n", log, func(l api.OperationLine) { t.Errorf("%s, %s: %+v", op.Name, tc.name, l) })

@@ -24,7 +24,7 @@ import (
 
 func TestRewindGuardKeepsDoubtfulData(t *testing.T) {
 	c := testetcd.New(t)
-	n := node.New(config.Paths{}, config.File{Name: "n2", Cluster: "shop"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	n := node.New(config.Paths{}, config.File{Name: "n2", Cluster: "shop"}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 	n.Paths.Lib, n.Config.Postgres.DataDir = t.TempDir(), t.TempDir()
 	n.SetEtcd(c, cluster.NewStore(c, n.State.ClusterID))
 	primary := cluster.Member{Name: "n1"}
@@ -71,7 +71,7 @@ func TestRewindGuardKeepsDoubtfulData(t *testing.T) {
 }
 
 func TestPrimaryFallsSilentDuringComparison(t *testing.T) {
-	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 	n.Config.Postgres.DataDir = t.TempDir()
 	global := filepath.Join(n.Config.Postgres.DataDir, "global")
 	must.Succeed(t, os.Mkdir(global, 0o700))
@@ -114,7 +114,7 @@ func TestComparisonPassesOnlyIfItFinishes(t *testing.T) {
 		"an unknown fork":    {question: forkQuestion{primary: "n1", timeline: 2, end: 5, isRestored: true}, fails: true},
 		"no session":         {question: forkQuestion{primary: "n1", fork: 5, end: 5}, fails: true},
 	} {
-		n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+		n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 		n.Config.Postgres.DataDir = t.TempDir()
 		if c.hasLabel {
 			must.Succeed(t, os.WriteFile(filepath.Join(n.Config.Postgres.DataDir, "backup_label"), nil, 0o600))

@@ -60,8 +60,8 @@ func (f Facts) space() diskuse.Space {
 }
 
 func (u *Upgrader) gatherFacts(ctx context.Context, req Request) (f Facts, err error) {
-	f.Major, f.Patroni = u.n.Config.PGMajor(), u.host.PatroniVersion()
-	if err := u.host.CheckPatroni(ctx); err != nil {
+	f.Major, f.Patroni = u.n.Config.PGMajor(), u.deps.PatroniVersion()
+	if err := u.deps.CheckPatroni(ctx); err != nil {
 		f.PatroniProblem = err.Error()
 	}
 	if b := u.n.World().Backups; b != nil && b.On {
@@ -196,7 +196,7 @@ func (u *Upgrader) hasMarker(dir string) bool {
 
 // removeDataDir deletes a data directory, which may hold terabytes.
 func (u *Upgrader) removeDataDir(dir string) error {
-	defer u.host.AllowLongPass()()
+	defer u.deps.AllowLongPass()()
 	return patroni.DeleteData(dir, func() error { return fsx.RemoveAll(dir) })
 }
 
@@ -242,7 +242,7 @@ func (u *Upgrader) mkdir(dir string) error {
 	if err := u.mkdir(filepath.Dir(dir)); err != nil {
 		return err
 	}
-	owner := u.host.DatabaseUser()
+	owner := u.deps.DatabaseUser()
 	return fsx.MakeDir(dir, 0o750, int(owner.UID), int(owner.GID))
 }
 
@@ -252,10 +252,10 @@ func (u *Upgrader) install(ctx context.Context, req Request) (none node.None, er
 		return none, err
 	}
 	u.n.Log.Info("installing another major version of PostgreSQL", "packages", f.Install)
-	if err := u.host.InstallPackages(context.WithoutCancel(ctx), f.Install...); err != nil {
+	if err := u.deps.InstallPackages(context.WithoutCancel(ctx), f.Install...); err != nil {
 		return none, err
 	}
-	return none, u.host.CheckPatroni(ctx) // apt may have upgraded it too
+	return none, u.deps.CheckPatroni(ctx) // apt may have upgraded it too
 }
 
 // waitPrepared waits until this node has applied the first phase of an upgrade or rollback.
@@ -306,7 +306,7 @@ func (u *Upgrader) halt(ctx context.Context, _ node.None) (out HaltResult, err e
 	}
 	u.downtime.Stopping.Lock()
 	defer u.downtime.Stopping.Unlock()
-	if u.host.IsDatabaseRunning() {
+	if u.deps.IsDatabaseRunning() {
 		if err := u.downtime.StopLocked(ctx, u.n.Config.Name); err != nil {
 			return out, err
 		}
@@ -355,7 +355,7 @@ func (u *Upgrader) tools(binDir, workingDir string) pgtool.Tools {
 
 // command lifts the limit of a minute within which pg_upgrade's servers must start and stop. The task's stall limit remains.
 func (u *Upgrader) command(ctx context.Context, path string, args ...string) *exec.Cmd {
-	cmd := u.host.DatabaseCommand(ctx, path, args...)
+	cmd := u.deps.DatabaseCommand(ctx, path, args...)
 	if filepath.Base(path) == "pg_upgrade" {
 		cmd.Env = append(cmd.Environ(), "PGCTLTIMEOUT=3600")
 	}

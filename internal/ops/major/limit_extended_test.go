@@ -30,7 +30,7 @@ func TestHaltWaitsOnlyWhileReplayAdvances(t *testing.T) {
 	replica.Start(t)
 	const commit = "SET synchronous_commit = remote_apply; SELECT lo_create(0)"
 	primary.SQL(t, "postgres", commit)
-	n := node.New(config.Paths{Run: t.TempDir()}, config.File{}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	n := node.New(config.Paths{Run: t.TempDir()}, config.File{}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 	n.Config.Ports.Postgres = 5432
 	must.Succeed(t, os.Symlink(replica.Dir, n.Paths.PostgresSocket()))
 	synctest.Test(t, func(t *testing.T) {
@@ -39,7 +39,7 @@ func TestHaltWaitsOnlyWhileReplayAdvances(t *testing.T) {
 		defer cancel()
 		start, ended := time.Now(), make(chan time.Duration, 1)
 		go func() {
-			New(n, Host{}).waitForReplay(operation)
+			New(n, Deps{}).waitForReplay(operation)
 			ended <- time.Since(start)
 		}()
 		for range 2 {
@@ -61,7 +61,7 @@ func (shellPostgres) DatabaseCommand(ctx context.Context, _ string, args ...stri
 }
 
 func TestUpgradeTellsSlowProgramFromStuck(t *testing.T) {
-	u := &Upgrader{host: Host{LocalPostgres: shellPostgres{}}}
+	u := &Upgrader{deps: Deps{LocalPostgres: shellPostgres{}}}
 	advanced := errors.New("advanced")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)

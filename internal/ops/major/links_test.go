@@ -20,7 +20,7 @@ func TestRootsFilesAreNotTakenForSettings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &Upgrader{host: Host{LocalPostgres: &fakePostgres{user: supervisor.User{UID: user, GID: user}}}}
+	m := &Upgrader{deps: Deps{LocalPostgres: &fakePostgres{user: supervisor.User{UID: user, GID: user}}}}
 	for name, err := range map[string]error{"link": m.migrateConfig(t.Context(), p), "include": m.commentOutLine(private, "1")} {
 		if !errors.Is(err, fsx.ErrUnsafePath) {
 			t.Errorf("%s: got %v, want a refusal", name, err)

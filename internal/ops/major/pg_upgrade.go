@@ -221,7 +221,7 @@ func (u *Upgrader) rehearseSchema(ctx context.Context, p paths) (elapsed time.Du
 		options += " -c shared_preload_libraries=" + preload
 	}
 	// This data directory is deleted after the rehearsal.
-	owner, conf := u.host.DatabaseUser(), extensionSettings(u.n.World().Settings.Postgres)
+	owner, conf := u.deps.DatabaseUser(), extensionSettings(u.n.World().Settings.Postgres)
 	if err := fsx.WriteFile(filepath.Join(p.newData, "postgresql.auto.conf"), []byte(conf),
 		0o600, int(owner.UID), int(owner.GID)); err != nil {
 		return 0, nil, err
@@ -358,7 +358,7 @@ var unknownSettingRE = regexp.MustCompile(`unrecognized configuration parameter 
 func (u *Upgrader) findRemovedSettings(ctx context.Context, p paths) (map[string]string, error) {
 	file, removed := filepath.Join(p.work, "settings.conf"), map[string]string{}
 	for name, value := range u.n.World().Settings.Postgres {
-		owner := u.host.DatabaseUser()
+		owner := u.deps.DatabaseUser()
 		if err := fsx.WriteFile(file, []byte(patroni.ConfLine(patroni.Parameter{Name: name, Value: value})),
 			0o600, int(owner.UID), int(owner.GID)); err != nil {
 			return nil, err
@@ -383,7 +383,7 @@ func (u *Upgrader) link(ctx context.Context, _ node.None) (out LinkResult, err e
 	if err != nil {
 		return out, err
 	}
-	if c.Phase != phaseLink || c.Node != u.n.Config.Name || u.host.IsDatabaseRunning() {
+	if c.Phase != phaseLink || c.Node != u.n.Config.Name || u.deps.IsDatabaseRunning() {
 		return out, cluster.Errorf(cluster.CodeConflict, "no upgrade requires running pg_upgrade on %s now", u.n.Config.Name)
 	}
 	u.linkMu.Lock()
@@ -427,7 +427,7 @@ func failureLogTail(newData string) string {
 // migrateConfig copies the settings stored in the data directory by ALTER SYSTEM, initdb or an adoption, such as timezone and
 // datestyle. The new initdb used this host's defaults instead. Settings unknown to the new version are commented out.
 func (u *Upgrader) migrateConfig(ctx context.Context, p paths) error {
-	owner := u.host.DatabaseUser()
+	owner := u.deps.DatabaseUser()
 	for from, to := range map[string]string{patroni.AutoConf: patroni.AutoConf, "postgresql.base.conf": "postgresql.conf"} {
 		text, err := fsx.ReadFile(filepath.Join(p.oldData, from))
 		if errors.Is(err, fs.ErrNotExist) {
@@ -457,7 +457,7 @@ func (u *Upgrader) migrateConfig(ctx context.Context, p paths) error {
 }
 
 func (u *Upgrader) commentOutLine(file, line string) error {
-	owner := u.host.DatabaseUser()
+	owner := u.deps.DatabaseUser()
 	user := fsx.ChosenBy(owner.UID) // an include directive can name any file
 	text, err := user.ReadFile(file)
 	if err != nil {
@@ -563,5 +563,5 @@ func (u *Upgrader) removeOldVersion(ctx context.Context, req Request) (none node
 	if len(names) == 0 {
 		return none, nil
 	}
-	return none, u.host.RemovePackages(context.WithoutCancel(ctx), names...)
+	return none, u.deps.RemovePackages(context.WithoutCancel(ctx), names...)
 }

@@ -78,13 +78,13 @@ func (u *Upgrader) Reconcile(ctx context.Context) error {
 	}
 	u.downtime.Hold(nodeMode == modeStopped || needsSwitch)
 	if nodeMode == modePostgresOnly {
-		return u.host.StopPatroni(ctx)
+		return u.deps.StopPatroni(ctx)
 	}
 	if !u.linkMu.TryLock() {
 		return nil // a running server belongs to pg_upgrade
 	}
 	u.linkMu.Unlock()
-	if u.host.IsDatabaseRunning() {
+	if u.deps.IsDatabaseRunning() {
 		// The cached state may be stale, and must not stop a serving PostgreSQL.
 		current, _, err := u.state.Fetch(ctx)
 		if err != nil {
@@ -159,7 +159,7 @@ func (u *Upgrader) switchVersion(state upgradeState, major int) error {
 		return err
 	}
 	u.n.Event(api.EventRestart, u.n.Config.Name, api.ActorPgha, "this node now uses PostgreSQL %d", major)
-	u.host.Restart()
+	u.deps.Restart()
 	return nil
 }
 
@@ -212,7 +212,7 @@ func isDisabledByUpgrade(dir string) bool {
 // repairOldData re-enables the old data after an aborted pg_upgrade. This is safe because the new version never served:
 // [phaseAborted] never follows [phaseStart].
 func (u *Upgrader) repairOldData(ctx context.Context, state upgradeState) error {
-	if u.host.IsDatabaseRunning() {
+	if u.deps.IsDatabaseRunning() {
 		return nil // the data is intact
 	}
 	data := filepath.Clean(u.n.Config.Postgres.DataDir)

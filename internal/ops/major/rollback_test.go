@@ -25,9 +25,9 @@ var upgraded = upgradeState{Phase: phaseAwaitFinish, From: 15, To: 17, Node: "n1
 
 func newReplicaUpgrader() *Upgrader {
 	n := node.New(config.Paths{}, config.File{Name: "n2", Cluster: "main"}, config.State{ClusterID: "ID"},
-		slog.New(slog.DiscardHandler), node.Host{})
+		slog.New(slog.DiscardHandler), node.Deps{})
 	n.SetWorld(node.World{Members: []cluster.Member{{Name: "n2", Role: cluster.RoleData}}})
-	return New(n, Host{AllowLongPass: func() func() { return func() {} }})
+	return New(n, Deps{AllowLongPass: func() func() { return func() {} }})
 }
 
 // newUpgradedCluster returns the only member that answers, in a cluster whose last primary is owner.

@@ -13,8 +13,8 @@ import (
 // Releasing the lock can take seconds while the other nodes restart. If this daemon restarted meanwhile, the command's reply
 // would be lost.
 func TestReplyPrecedesRestart(t *testing.T) {
-	n := node.New(config.Paths{Etc: t.TempDir()}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
-	m := New(n, Host{})
+	n := node.New(config.Paths{Etc: t.TempDir()}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
+	m := New(n, Deps{})
 	// The node has no configuration file, so a switch that is not deferred fails at once.
 	switchStarts := func() bool { return m.switchVersion(upgradeState{From: 15, To: 17}, 17) != nil }
 	spec := m.Feature().Operations[0]

@@ -64,7 +64,7 @@ func TestMigrateConfigOverridesInitdbDefaults(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	m := &Upgrader{host: Host{
+	m := &Upgrader{deps: Deps{
 		LocalPostgres: &fakePostgres{user: supervisor.User{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}},
 	}}
 	if err := m.migrateConfig(t.Context(), p); err != nil {
@@ -81,7 +81,7 @@ func TestPostUpgradeAnalyzesOnceBeforeReindex(t *testing.T) {
 	cfg := config.Default()
 	cfg.Name, cfg.Postgres.DataDir, cfg.Postgres.BinDir = "n1", filepath.Join(dir, "17/main"), "/usr/lib/postgresql/17/bin"
 	pg := &fakePostgres{}
-	m := New(node.New(config.Paths{Run: dir}, cfg, config.State{}, slog.New(slog.DiscardHandler), node.Host{}), Host{LocalPostgres: pg})
+	m := New(node.New(config.Paths{Run: dir}, cfg, config.State{}, slog.New(slog.DiscardHandler), node.Deps{}), Deps{LocalPostgres: pg})
 	collations := collationsFile(cfg.Postgres.DataDir)
 	if err := os.MkdirAll(filepath.Dir(collations), 0o700); err != nil {
 		t.Fatal(err)

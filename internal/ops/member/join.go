@@ -19,7 +19,7 @@ const slotQueryTimeout = 5 * time.Second
 
 // AddLearner implements cluster.Membership. It adds the etcd member of a joining node and returns the peer URLs of all members by name.
 func (m *Manager) AddLearner(ctx context.Context, peerURL string) (map[string]string, error) {
-	etcd := m.host.Etcd()
+	etcd := m.deps.Etcd()
 	if etcd == nil {
 		return nil, m.n.NotReadyError()
 	}
@@ -42,7 +42,7 @@ func (m *Manager) AddLearner(ctx context.Context, peerURL string) (map[string]st
 // next reconcile pass.
 func (m *Manager) Admit(member cluster.Member) {
 	m.n.Admit(member)
-	m.host.Admit()
+	m.deps.Admit()
 	m.n.Wake()
 }
 
@@ -61,11 +61,11 @@ func (m *Manager) serveJoin(w http.ResponseWriter, r *http.Request) {
 			APIAddr: netip.AddrPortFrom(m.n.Config.Address, m.n.Config.Ports.API).String(),
 			Version: api.Version, PGMajor: m.n.Config.PGMajor,
 			Membership: m, Replace: m.replace, CheckAdmission: m.checkJoin, OnMember: m.Admit,
-			KnownMembers: func() []cluster.Member { return m.n.World().Members }, Log: m.host.Log.With("component", "join"),
+			KnownMembers: func() []cluster.Member { return m.n.World().Members }, Log: m.deps.Log.With("component", "join"),
 			ExtensionPackages: func() []string { return m.n.World().Settings.ExtensionPackages },
 		}
 		if m.n.EncryptionKey != nil {
-			m.server.CA, m.server.Trust = m.host.CA, m.n.PKI.TrustPEM
+			m.server.CA, m.server.Trust = m.deps.CA, m.n.PKI.TrustPEM
 			m.server.RepositoryUID = m.repositoryUID
 			m.server.Key = func() (cluster.SealingKey, error) { return *m.n.EncryptionKey, nil }
 		}
@@ -84,7 +84,7 @@ func (m *Manager) repositoryUID() uint32 {
 	if store, err := pgbackrest.ParseStore(backups.Store); err != nil || store.Kind != pgbackrest.Directory {
 		return 0
 	}
-	return m.host.PostgresUID()
+	return m.deps.PostgresUID()
 }
 
 // checkJoin returns an error if a new member cannot join. It runs before any change.
@@ -103,7 +103,7 @@ func (m *Manager) checkJoin(ctx context.Context, member cluster.Member, replaces
 	if err := m.checkSlotName(ctx, member); err != nil || replaces != "" { // the replaced member is removed first
 		return err
 	}
-	etcd := m.host.Etcd()
+	etcd := m.deps.Etcd()
 	if etcd == nil {
 		return m.n.NotReadyError()
 	}

@@ -40,11 +40,11 @@ func fakePeer(t *testing.T, name string, respond func(EvictRequest) error) clust
 }
 
 func TestRequestEviction(t *testing.T) {
-	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 	trusted := httptest.NewTLSServer(nil) // its client trusts all such servers
 	defer trusted.Close()
 	n.Peers.Client = trusted.Client()
-	ms := New(n, Host{})
+	ms := New(n, Deps{})
 	var requests, fail atomic.Int32 // the first fail requests return an error
 	respond := func(req EvictRequest) error {
 		if req.MemberID != 7 || req.By != "root@n1" || req.Why != "it has left" {

@@ -134,7 +134,7 @@ func (m *Manager) retire(
 
 // observeRemove returns the input to decideRemove and the node's member list entry, which is zero if there is none.
 func (m *Manager) observeRemove(ctx context.Context, name string) (removeObservation, cluster.Member, error) {
-	etcd := m.host.Etcd()
+	etcd := m.deps.Etcd()
 	store, err := m.n.Store()
 	if etcd == nil || err != nil {
 		return removeObservation{}, cluster.Member{}, m.n.NotReadyError()

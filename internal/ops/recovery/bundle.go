@@ -104,14 +104,14 @@ func OpenBundle(ctx context.Context, data []byte, dir string) (out BundleContent
 
 // BootstrapFromBundle starts a lost cluster from its recovery bundle on this node, which was never a member. It is idempotent.
 func (r *Recovery) BootstrapFromBundle(ctx context.Context) error {
-	if embedded.HoldsMember(r.host.EtcdConfig()) {
+	if embedded.HoldsMember(r.deps.EtcdConfig()) {
 		return nil // interrupted after the last step
 	}
 	info, keys, err := openSnapshot(r.Paths.Lib, r.Paths.Restored())
 	if err != nil {
 		return err
 	}
-	g, err := r.host.SelfFence.NewGeneration(max(info.Generation, 1)+1, "", nil)
+	g, err := r.deps.SelfFence.NewGeneration(max(info.Generation, 1)+1, "", nil)
 	if err != nil {
 		return err
 	}

@@ -72,9 +72,9 @@ func TestBootstrapFromBundle(t *testing.T) {
 	if err := errors.Join(os.MkdirAll(paths.Backup(), 0o750), os.WriteFile(paths.BackupSettings(), []byte("renewed"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	n := wrapNode(t, founder.Load(t, paths, node.Host{}))
+	n := wrapNode(t, founder.Load(t, paths, node.Deps{}))
 	n.createFakeDatabase(t, "15", 7000000000000000001)
-	n.host.ResolveUpgradeState = func(upgrade []byte, id string, chosen bool) ([]byte, error) {
+	n.deps.ResolveUpgradeState = func(upgrade []byte, id string, chosen bool) ([]byte, error) {
 		return fmt.Appendf(nil, "%s %s %t", upgrade, id, chosen), nil
 	}
 	for range 2 { // the first start may be interrupted afterwards
@@ -105,7 +105,7 @@ func TestBootstrapFromBundle(t *testing.T) {
 		}
 	}
 	// A node that returns must learn that it was replaced.
-	if g := n.host.SelfFence.Generation(); g.Number != 2 || !node.HasMember(g.Former, "n1") {
+	if g := n.deps.SelfFence.Generation(); g.Number != 2 || !node.HasMember(g.Former, "n1") {
 		t.Errorf("the generation is %+v", g)
 	}
 	old, err := lost.PKI.TrustPEM()

@@ -22,10 +22,10 @@ func (r *Recovery) leaveRepository(ctx context.Context, c *clientv3.Client, run 
 		if err := r.detachSettings(ctx, store, run); err != nil {
 			return err
 		}
-		writes, err = r.host.Backups.DetachOps()
+		writes, err = r.deps.Backups.DetachOps()
 		writes = append(writes, clientv3.OpDelete(store.Prefix()+"notify"))
 	case b.data.leavesArchive:
-		writes, err = r.host.Backups.RestartWindowOps()
+		writes, err = r.deps.Backups.RestartWindowOps()
 	}
 	if err != nil || len(writes) == 0 {
 		return err
@@ -66,7 +66,7 @@ func (r *Recovery) detachParameters(parameters map[string]string) map[string]str
 		switch strings.ToLower(name) {
 		case "archive_command", "archive_library":
 		case "shared_preload_libraries":
-			out[name] = r.host.WithoutJobLibraries(value)
+			out[name] = r.deps.WithoutJobLibraries(value)
 		default:
 			out[name] = value
 		}

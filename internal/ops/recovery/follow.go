@@ -48,7 +48,7 @@ func (r *Recovery) Follow(ctx context.Context, g selffence.Generation) error {
 		return fmt.Errorf("move the old etcd data aside: %w", err)
 	}
 	r.removeFailureRecord()
-	if err := r.host.SelfFence.JoinGeneration(g, peer.PeerURL()); err != nil {
+	if err := r.deps.SelfFence.JoinGeneration(g, peer.PeerURL()); err != nil {
 		return err
 	}
 	r.Event(api.EventRecovery, r.Config.Name, api.ActorPgha, "%s follows generation %d, which %s started", r.Config.Name, g.Number, g.By)
@@ -89,7 +89,7 @@ func (r *Recovery) followHandler(w http.ResponseWriter, request *http.Request) {
 }
 
 func (r *Recovery) addFollower(ctx context.Context, name string, req followRequest) error {
-	g, srv := r.host.SelfFence.Generation(), r.host.Etcd()
+	g, srv := r.deps.SelfFence.Generation(), r.deps.Etcd()
 	if g.ID != req.Generation || !slices.Contains(g.Kept, name) || srv == nil {
 		return cluster.Errorf(cluster.CodeNoMember, "this node is not in a generation that %s may follow", name)
 	}

@@ -18,7 +18,7 @@ import (
 func (r *Recovery) forkAndBegin(ctx context.Context, run *ops.Run, number uint64, file string, b sourceState, recheck func() error,
 ) (api.RecoverResult, error) {
 	if b.data.fork {
-		defer r.host.Holds.HoldPatroni(true, func() string { return "a recovery is moving the data to a new timeline" })()
+		defer r.deps.Holds.HoldPatroni(true, func() string { return "a recovery is moving the data to a new timeline" })()
 		if err := r.forkData(ctx, run, b); err != nil {
 			return api.RecoverResult{}, err
 		}
@@ -50,7 +50,7 @@ func (r *Recovery) forkData(ctx context.Context, run *ops.Run, b sourceState) er
 		run.Report("moving the data to a new timeline")
 		run.IfAborted("no generation has begun: repeat the command")
 	}
-	if err := r.host.ForkData(ctx, f, run.Report); err != nil {
+	if err := r.deps.ForkData(ctx, f, run.Report); err != nil {
 		return err
 	}
 	return r.deleteConflictingWAL(ctx, v)

@@ -28,7 +28,7 @@ func TestRestoreKeepsOldestSnapshot(t *testing.T) {
 		oldest = cmp.Or(oldest, file)
 	}
 	errReached := errors.New("this far")
-	n.host.WithoutEtcd = func(context.Context, func(context.Context) error) error {
+	n.deps.WithoutEtcd = func(context.Context, func(context.Context) error) error {
 		_, err := os.Stat(oldest)
 		return cmp.Or(err, errReached)
 	}

@@ -43,14 +43,14 @@ type testNode struct {
 
 func newTestNode(t *testing.T) *testNode {
 	t.Helper()
-	return wrapNode(t, founder.New(t, node.Host{}))
+	return wrapNode(t, founder.New(t, node.Deps{}))
 }
 
 func wrapNode(t *testing.T, n *node.Node) *testNode {
 	t.Helper()
 	a := &testNode{}
 	n.Config.Address, n.Config.Ports.EtcdPeer = netip.MustParseAddr("127.0.0.1"), freeport.Next(t)
-	a.Recovery = New(n, Host{
+	a.Recovery = New(n, Deps{
 		SelfFence: loadSelfFence(t, n), Etcd: func() *embedded.Server { return a.srv }, EtcdConfig: a.config,
 		WALPosition: func() uint64 { return 0 },
 	})
@@ -59,7 +59,7 @@ func wrapNode(t *testing.T, n *node.Node) *testNode {
 
 func loadSelfFence(t *testing.T, n *node.Node) *selffence.Monitor {
 	t.Helper()
-	s := selffence.New(n, selffence.Host{FenceGate: func(string) {}})
+	s := selffence.New(n, selffence.Deps{FenceGate: func(string) {}})
 	if err := s.Load(); err != nil {
 		t.Fatal(err)
 	}
@@ -223,8 +223,8 @@ func TestReplaceEtcd(t *testing.T) {
 	if m := n.World().Members; len(m) != 1 || m[0].Name != n.Config.Name {
 		t.Errorf("the node goes on with the node list %v", m)
 	}
-	if n.host.SelfFence.Generation().Number != 2 {
-		t.Errorf("the node is of generation %d", n.host.SelfFence.Generation().Number)
+	if n.deps.SelfFence.Generation().Number != 2 {
+		t.Errorf("the node is of generation %d", n.deps.SelfFence.Generation().Number)
 	}
 
 	c = n.startEtcd(t)
@@ -308,7 +308,7 @@ func TestReplaceEtcd(t *testing.T) {
 	if err := os.WriteFile(n.Paths.Generation(), []byte(`{"own":{"number":2,"id":"x"},"barred":{"kind":"older"}}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n.host.SelfFence = loadSelfFence(t, n.Node)
+	n.deps.SelfFence = loadSelfFence(t, n.Node)
 	g = selffence.Generation{Number: 3, ID: "y", At: g.At, By: n.Config.Name}
 	if err := n.replaceEtcd(t.Context(), o, "", g, sourceState{members: members}, oldDir+"-2"); err != nil {
 		t.Fatal(err)

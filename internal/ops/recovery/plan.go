@@ -136,12 +136,12 @@ func (r *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 	o := recoverObservation{
 		self: r.Config.Name, clusterID: r.State.ClusterID, witness: r.Config.Role != cluster.RoleData, dataNodes: r.DataNodes(), req: req,
 	}
-	if b := r.host.SelfFence.Fenced(); b != nil {
+	if b := r.deps.SelfFence.Fenced(); b != nil {
 		o.diskRolledBack = b.Kind == selffence.KindDiskRolledBack
 		o.replaced = b.Kind == selffence.KindReplaced
 		o.outOfService = b.Text
 	}
-	if removal := r.host.SelfFence.Removal(); removal != nil && !o.replaced {
+	if removal := r.deps.SelfFence.Removal(); removal != nil && !o.replaced {
 		o.diskRolledBack = false // the cluster has gone on without this node
 		o.outOfService = removal.Text(r.State.ClusterName) + ": " + config.RemovalRemedy
 	}
@@ -237,7 +237,7 @@ func reachableText(reachable []string) string {
 // readLocalState reads this node's etcd. After an error, the result has everything but the keys.
 func (r *Recovery) readLocalState(ctx context.Context) (sourceState, error) {
 	b := sourceState{members: r.World().Members, lastKnown: r.LastKnown(), memberIDs: map[string]uint64{}}
-	if srv := r.host.Etcd(); srv != nil {
+	if srv := r.deps.Etcd(); srv != nil {
 		if st, err := srv.Status(ctx); err == nil {
 			for _, m := range st.Members {
 				b.memberIDs[m.PeerURL] = m.ID
@@ -304,7 +304,7 @@ func newerSnapshot(info api.SnapshotInfo, all []api.SnapshotInfo) *api.SnapshotI
 }
 
 func (r *Recovery) nextGeneration(s *api.SnapshotInfo, v repositoryView) uint64 {
-	last := max(r.host.SelfFence.Newest().Number, v.later.Number, 1)
+	last := max(r.deps.SelfFence.Newest().Number, v.later.Number, 1)
 	if s != nil {
 		last = max(last, s.Generation)
 	}
@@ -333,9 +333,9 @@ func (r *Recovery) hasQuorum(ctx context.Context) bool {
 // currentKeys returns the local etcd's keys and revision, with or without a quorum. If etcd is stopped, it reads the database
 // file, which lags the log by a few seconds.
 func (r *Recovery) currentKeys(ctx context.Context) (map[string][]byte, int64, error) {
-	srv := r.host.Etcd()
+	srv := r.deps.Etcd()
 	if srv == nil {
-		return embedded.KeysOf(r.host.EtcdConfig())
+		return embedded.KeysOf(r.deps.EtcdConfig())
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -368,7 +368,7 @@ func (r *Recovery) updateLastKnown(keys map[string][]byte, revision int64, k nod
 	} else {
 		k.Record = nil
 	}
-	k.Position = max(k.Position, r.host.WALPosition())
+	k.Position = max(k.Position, r.deps.WALPosition())
 	return k
 }
 
@@ -384,15 +384,15 @@ func (r *Recovery) databaseProblem() string {
 	case info.Unfinished != "": // CheckStartable names it
 	case info.SystemID == "":
 		return fmt.Sprintf("this node has no database in %s: it never had, or has lost, its copy of the data", r.Config.Postgres.DataDir)
-	case info.Running && r.host.WALPosition() != 0: // PostgreSQL answers queries
+	case info.Running && r.deps.WALPosition() != 0: // PostgreSQL answers queries
 		return ""
 	}
 	const cannotStart = "PostgreSQL cannot start on this node, so the recovered cluster would have no primary"
 	if err := patroni.CheckStartable(r.Config.Postgres.DataDir); err != nil {
 		return fmt.Sprintf("%s: %v", cannotStart, err)
 	}
-	if r.host.StartFailure != nil {
-		if reason := r.host.StartFailure(); reason != "" {
+	if r.deps.StartFailure != nil {
+		if reason := r.deps.StartFailure(); reason != "" {
 			return fmt.Sprintf("%s: %s. Fix that, run systemctl restart pgha, and repeat the command", cannotStart, reason)
 		}
 	}

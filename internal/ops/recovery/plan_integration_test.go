@@ -31,7 +31,7 @@ func TestUpdateLastKnownIgnoresStaleKeys(t *testing.T) {
 // Status, the plan of a recovery, its guard and the guard of a site move must agree on whether commits may be lost.
 func TestLossNeedsFlag(t *testing.T) {
 	type rig = *repositoryRig
-	n := wrapNode(t, founder.New(t, node.Host{Report: func(context.Context) api.Report { return api.Report{} }}))
+	n := wrapNode(t, founder.New(t, node.Deps{Report: func(context.Context) api.Report { return api.Report{} }}))
 	etcd := n.bootstrap(t)
 	n.SetEtcd(nil, nil) // no quorum
 	self, lost := n.self(), cluster.Member{Name: "n2", Role: cluster.RoleData, Addr: n.Config.Address, Version: api.Version}

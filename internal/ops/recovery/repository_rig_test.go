@@ -75,16 +75,16 @@ func (b *fakeBackups) StoredGenerations(context.Context, pgbackrest.Runner) ([]s
 func newRepositoryRig(t *testing.T) *repositoryRig {
 	paths := config.Paths{Lib: t.TempDir(), Run: t.TempDir()}
 	var r *repositoryRig
-	deps := node.Host{Gate: func() gate.Status { return r.gate }}
+	deps := node.Deps{Gate: func() gate.Status { return r.gate }}
 	n := node.New(paths, config.File{Name: "n1", Role: cluster.RoleData}, config.State{}, slog.New(slog.DiscardHandler), deps)
-	r = addRepository(t, New(n, Host{WALPosition: func() uint64 { return 0 }}))
+	r = addRepository(t, New(n, Deps{WALPosition: func() uint64 { return 0 }}))
 	return r
 }
 
 func addRepository(t *testing.T, recovery *Recovery) *repositoryRig {
 	r := &repositoryRig{Recovery: recovery, t: t, dir: t.TempDir(), archived: map[string]map[string]int64{}}
 	r.backups = &fakeBackups{store: &pgbackrest.Runner{Program: filepath.Join(r.dir, "pgbackrest")}}
-	r.host.Backups = r.backups
+	r.deps.Backups = r.backups
 	r.Config.Postgres.DataDir, r.Config.Postgres.BinDir = t.TempDir(), "/usr/lib/postgresql/17/bin"
 	must.Succeed(t, os.MkdirAll(r.Paths.BackupRun(), 0o700))
 	r.write(r.backups.store.Program, fakePgBackRest)
@@ -124,8 +124,8 @@ func (r *repositoryRig) breakAnswer(name string) {
 // setGenerations sets what the node knows of generations, in the format of its file.
 func (r *repositoryRig) setGenerations(text string) {
 	r.write(r.Paths.Generation(), text)
-	r.host.SelfFence = selffence.New(r.Node, selffence.Host{})
-	must.Succeed(r.t, r.host.SelfFence.Load())
+	r.deps.SelfFence = selffence.New(r.Node, selffence.Deps{})
+	must.Succeed(r.t, r.deps.SelfFence.Load())
 }
 
 // setBackup lists a backup in an archive, after one in another archive. status is pgBackRest's code for the repository.

@@ -94,7 +94,7 @@ func TestUnreadableRepositoryForksStoppedNode(t *testing.T) {
 	for position, want := range map[uint64]bool{0: true, rigCheckpoint: false} {
 		r := newRepositoryRig(t)
 		r.breakAnswer("info")
-		r.host.WALPosition = func() uint64 { return position }
+		r.deps.WALPosition = func() uint64 { return position }
 		if step := decideDataStep(r.readRepository(t.Context()), api.RepositoryChoice{}); step.fork != want {
 			t.Errorf("at position %d: got %+v", position, step)
 		}

@@ -53,7 +53,7 @@ func (r *Recovery) moveSite(ctx context.Context, _ *node.Node, run *ops.Run, req
 	if err != nil {
 		return result, err
 	}
-	result.Generation = r.host.SelfFence.Generation().Number
+	result.Generation = r.deps.SelfFence.Generation().Number
 	run.Report("site %s is active: direct clients to %s", result.To, netip.AddrPortFrom(o.self.Addr, o.self.Ports.ReadWrite))
 	return result, nil
 }
@@ -98,7 +98,7 @@ func (r *Recovery) movePrimary(ctx context.Context, run *ops.Run) (time.Duration
 		if i < 0 || s.Members[i].NotStreaming || s.Members[i].LagBytes < 0 || s.Members[i].LagBytes > switchover.MaxAppointLag {
 			return "until " + self + " streams and lags by less than " + api.LagText(switchover.MaxAppointLag)
 		}
-		if missing, err := r.host.MissingSlots(ctx); err != nil || len(missing) > 0 {
+		if missing, err := r.deps.MissingSlots(ctx); err != nil || len(missing) > 0 {
 			return "until " + self + " has a copy of each logical slot" + api.Paren(strings.Join(missing, ", ")) +
 				"; start its consumer, or drop an unused slot"
 		}
@@ -150,7 +150,7 @@ func (r *Recovery) moveVotes(ctx context.Context, run *ops.Run, o moveObservatio
 func (r *Recovery) beginSealedGeneration(ctx context.Context, run *ops.Run) error {
 	sealCtx, cancel := context.WithTimeout(ctx, sealedLease)
 	defer cancel()
-	unseal, err := r.host.SealLease(sealCtx, sealedLease)
+	unseal, err := r.deps.SealLease(sealCtx, sealedLease)
 	if err != nil {
 		return err
 	}

@@ -31,9 +31,9 @@ func TestMoveWaitsOnlyWhileTargetAdvances(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
-			n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+			n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 			n.SetWorld(node.World{Members: []cluster.Member{{Name: "n1", Role: cluster.RoleData}}})
-			n.Attach(node.Host{Status: func(context.Context) api.Status {
+			n.Attach(node.Deps{Status: func(context.Context) api.Status {
 				minutes := int64(min(time.Since(start), changesFor) / time.Minute)
 				n.SetWork(pgprogress.Work{Kind: pgprogress.Recovery, Steps: uint64(minutes * c.workSteps)})
 				return api.Status{Members: []api.MemberStatus{{Name: "n1", LagBytes: 1<<40 + minutes*c.lagChange}}}

@@ -68,7 +68,7 @@ func (r *Recovery) addSnapshot(ctx context.Context, reason string) (string, erro
 }
 
 func (r *Recovery) saveSnapshotTo(ctx context.Context, path, reason string, at time.Time) error {
-	srv := r.host.Etcd()
+	srv := r.deps.Etcd()
 	if srv == nil {
 		return r.NotReadyError()
 	}
@@ -78,7 +78,7 @@ func (r *Recovery) saveSnapshotTo(ctx context.Context, path, reason string, at t
 	}
 	return srv.SaveSnapshot(ctx, path, api.SnapshotInfo{
 		Cluster: r.State.ClusterName, ClusterID: r.State.ClusterID, Node: r.Config.Name, At: at.Truncate(time.Second), Revision: rev,
-		Generation: max(r.host.SelfFence.Generation().Number, 1), Reason: reason, Version: api.Version,
+		Generation: max(r.deps.SelfFence.Generation().Number, 1), Reason: reason, Version: api.Version,
 	})
 }
 
@@ -126,7 +126,7 @@ func isDailyDue(all []api.SnapshotInfo, now time.Time) bool {
 func (r *Recovery) snapshotJob() schedule.Job {
 	isCurrent := false
 	return schedule.Job{
-		Name: "save snapshots", While: func() bool { return r.host.SelfFence.Generation().Number > 0 }, Every: time.Hour,
+		Name: "save snapshots", While: func() bool { return r.deps.SelfFence.Generation().Number > 0 }, Every: time.Hour,
 		Sooner: func() time.Duration {
 			if isCurrent {
 				return 0
@@ -149,14 +149,14 @@ func (r *Recovery) changeSnapshotJob() schedule.Job {
 	state := func() any {
 		w := r.World()
 		return fmt.Sprint(node.MemberNames(w.Members), w.SettingsRev, w.View.SystemID, w.RestoredAt.Unix(),
-			r.host.Backups.SettingsRevision(), r.Generations().Joined.ID)
+			r.deps.Backups.SettingsRevision(), r.Generations().Joined.ID)
 	}
 	return schedule.Job{
 		Name: "save snapshots of changes", On: state, Every: time.Hour,
 		While: func() bool {
 			w := r.World()
 			// A snapshot from the middle of a restore would resume it.
-			return w.ViewFresh && w.View.SystemID != "" && w.Restoring == nil && r.host.Etcd() != nil && r.Generations().Joined.Number > 0
+			return w.ViewFresh && w.View.SystemID != "" && w.Restoring == nil && r.deps.Etcd() != nil && r.Generations().Joined.Number > 0
 		},
 		Run: func(ctx context.Context) error {
 			present := state()
@@ -174,8 +174,8 @@ func (r *Recovery) changeSnapshotJob() schedule.Job {
 
 // ensureDailySnapshot takes a snapshot if it is due, and reports whether a current snapshot exists.
 func (r *Recovery) ensureDailySnapshot(ctx context.Context) (bool, error) {
-	srv := r.host.Etcd()
-	if srv == nil || r.host.SelfFence.Generation().Number == 0 { // the cluster's state has not been read yet
+	srv := r.deps.Etcd()
+	if srv == nil || r.deps.SelfFence.Generation().Number == 0 { // the cluster's state has not been read yet
 		return false, nil
 	}
 	st, err := srv.Status(ctx)

@@ -27,16 +27,16 @@ type examinedSource struct {
 type sourcePremises struct{ canServe, runsEtcd, isDataAbsent bool }
 
 func (r *Recovery) sourcePremises() sourcePremises {
-	return sourcePremises{canServe: r.host.SelfFence.CanServe(), runsEtcd: r.host.Etcd() != nil, isDataAbsent: r.isDataAbsent.Load()}
+	return sourcePremises{canServe: r.deps.SelfFence.CanServe(), runsEtcd: r.deps.Etcd() != nil, isDataAbsent: r.isDataAbsent.Load()}
 }
 
 // sourceJob examines this node while it may have to start a generation, so that status gives the verdict of the plan.
 func (r *Recovery) sourceJob() schedule.Job {
-	applies := func() bool { return !r.World().ViewFresh || !r.host.SelfFence.CanServe() }
+	applies := func() bool { return !r.World().ViewFresh || !r.deps.SelfFence.CanServe() }
 	return schedule.Job{
 		Name: "examine the node for a recovery", Long: true, While: applies, Every: time.Hour,
 		Sooner: func() time.Duration {
-			if generations := r.Generations(); r.host.SelfFence.Removal() != nil || generations.Newest.ID != generations.Joined.ID {
+			if generations := r.Generations(); r.deps.SelfFence.Removal() != nil || generations.Newest.ID != generations.Joined.ID {
 				return 0 // a former member may stay up for months
 			}
 			return sourceInterval
@@ -46,7 +46,7 @@ func (r *Recovery) sourceJob() schedule.Job {
 			if !poll.Sleep(ctx, sourceDelay) || !applies() {
 				return nil
 			}
-			if r.host.SelfFence.CanServe() {
+			if r.deps.SelfFence.CanServe() {
 				r.awaitEtcd(ctx) // reading its files would lock them
 			}
 			premises := r.sourcePremises()
@@ -74,7 +74,7 @@ func (r *Recovery) examineSource(ctx context.Context) api.RecoverySource {
 
 // coverage says whether this node has every acknowledged commit, by its own records.
 func (r *Recovery) coverage(b sourceState) node.CommitCoverage {
-	switch fence := r.host.SelfFence.Fenced(); {
+	switch fence := r.deps.SelfFence.Fenced(); {
 	case patroni.SystemID(r.Config.Postgres.DataDir) == "":
 		return node.CommitCoverage{Text: "this node has no database, so it lacks all commits that its backup repository does not have"}
 	case fence != nil && fence.Kind == selffence.KindDiskRolledBack:

@@ -22,7 +22,7 @@ func TestRecoveryChecksTheData(t *testing.T) {
 			t.Errorf("no WAL, and the watermark %X: %+v", lsn, got)
 		}
 	}
-	n.host.StartFailure = func() string { return "a library is missing" }
+	n.deps.StartFailure = func() string { return "a library is missing" }
 	if got := n.databaseProblem(); !strings.Contains(got, "cannot start") || !strings.Contains(got, "a library is missing") {
 		t.Errorf("after a failed start: %q", got)
 	}

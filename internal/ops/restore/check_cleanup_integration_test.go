@@ -20,8 +20,8 @@ func TestCheckCleanupIsRetried(t *testing.T) {
 	dir := t.TempDir()
 	file := config.File{Name: "n1"}
 	file.Postgres.DataDir = filepath.Join(dir, "data")
-	n := node.New(config.Paths{Run: filepath.Join(dir, "run")}, file, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
-	r := New(n, Host{LocalPostgres: &fakePostgres{}})
+	n := node.New(config.Paths{Run: filepath.Join(dir, "run")}, file, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
+	r := New(n, Deps{LocalPostgres: &fakePostgres{}})
 	r.currentJob = ""
 	leftover := r.workspace(checkName).Dir
 	must.Succeed(t, os.MkdirAll(leftover, 0o700))

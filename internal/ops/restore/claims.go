@@ -65,7 +65,7 @@ func (c candidate) onlyRepo() int {
 
 // admitScratch refuses a scratch copy for which the live database's disk has no room, or is not mounted.
 func (m *Manager) admitScratch(size int64, limit diskuse.Level) error {
-	if err := m.host.CheckMounted(); err != nil {
+	if err := m.deps.CheckMounted(); err != nil {
 		return err
 	}
 	space := diskuse.Measure(m.workspace(checkName).Dir)

@@ -16,7 +16,7 @@ import (
 // recovery, it adds nothing to the old timeline, which the archive may continue differently. It can be repeated. The caller must hold
 // Patroni.
 func (m *Manager) ForkData(ctx context.Context, f ops.Fork, report func(format string, args ...any)) error {
-	if err := m.host.StopDatabase(ctx); err != nil {
+	if err := m.deps.StopDatabase(ctx); err != nil {
 		return err
 	}
 	r := FreshHost{Workspace: m.workspace("fork")}.newRecovery(report)

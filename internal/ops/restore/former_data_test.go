@@ -128,9 +128,9 @@ func TestDeleteLinkedDirsKeepsOtherFiles(t *testing.T) {
 }
 
 func TestCleanupProblemClearsWithoutFormerData(t *testing.T) {
-	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 	n.Problem(api.CodeFormerData, errors.New("busy"))
-	job := New(n, Host{}).formerDataJob()
+	job := New(n, Deps{}).formerDataJob()
 	if job.While() {
 		t.Error("the cleanup runs without former data")
 	}
@@ -159,10 +159,10 @@ func writeMinimalData(t *testing.T, dir string) {
 
 func TestFormerDataOutlastsDamage(t *testing.T) {
 	parent := t.TempDir()
-	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 	n.Config.Postgres.DataDir = filepath.Join(parent, "data")
 	withEtcd(t, n)
-	m := New(n, Host{})
+	m := New(n, Deps{})
 	m.currentJob = "" // the cleanup at startup has ended
 	former := formerData{"data.aside", time.Now().Add(-2 * formerDataTTL)}
 	writeMinimalData(t, filepath.Join(parent, former.name))

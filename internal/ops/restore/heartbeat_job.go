@@ -179,7 +179,7 @@ func (w *heartbeatWriter) markAlive(ctx context.Context) error {
 	if err := ops.CheckUnlocked(ctx, w.m.n); err != nil {
 		return err
 	}
-	repository, ok := w.m.host.Engine().(interface{ MarkAlive(context.Context) error })
+	repository, ok := w.m.deps.Engine().(interface{ MarkAlive(context.Context) error })
 	if !ok {
 		return errors.New("backups are off")
 	}

@@ -104,11 +104,11 @@ func (m *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 		return out, cluster.Errorf(cluster.CodeConflict, "a restore restarts Patroni on %s: %s", m.n.Config.Name, unfit[0])
 	}
 	out.Empty = isEmptyData(m.n.Config.Postgres.DataDir)
-	if err := m.host.CheckMounted(); err != nil {
+	if err := m.deps.CheckMounted(); err != nil {
 		return out, err
 	}
 	if !req.Discard {
-		err := m.host.CheckMovable()
+		err := m.deps.CheckMovable()
 		if err != nil && (!out.Empty || req.To == nil) {
 			return out, err
 		}

@@ -75,9 +75,9 @@ func TestPlanRecoveryAfterUpgradeRollback(t *testing.T) {
 	} {
 		file := config.File{Name: "n1", Role: cluster.RoleData}
 		file.Postgres.BinDir = "/usr/lib/postgresql/15/bin"
-		n := node.New(config.Paths{}, file, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+		n := node.New(config.Paths{}, file, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 		n.SetWorld(node.World{MajorChangedAt: at("12:00")})
-		r := New(n, Host{Engine: func() Engine { return tc.repo }})
+		r := New(n, Deps{Engine: func() Engine { return tc.repo }})
 		r.state.SetCached(restoreState{Current: &operation{SegmentSize: pgbackrest.DefaultSegmentSize}})
 		plan, err := r.planRecovery(t.Context(), tc.to)
 		switch {
@@ -107,8 +107,8 @@ func testTasksAllowSlowListing(t *testing.T) {
 		Start: date(t, "2026-12-21 02:00:00+00"), Stop: date(t, "2026-12-21 02:00:00+00")}
 	repo := listOnlyEngine{backups: []pgbackrest.Backup{backup}, onList: slowThenStuck}
 	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData},
-		config.State{}, slog.New(slog.DiscardHandler), node.Host{})
-	r := New(n, Host{Engine: func() Engine { return repo }, LocalPostgres: &fakePostgres{}})
+		config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
+	r := New(n, Deps{Engine: func() Engine { return repo }, LocalPostgres: &fakePostgres{}})
 	r.currentJob = ""
 	r.state.SetCached(restoreState{Current: &operation{SegmentSize: pgbackrest.DefaultSegmentSize}})
 	r.registerTasks()

@@ -91,7 +91,7 @@ func (m *Manager) rebuild(ctx context.Context, _ node.None) (out Result, err err
 	if err != nil {
 		return out, err
 	}
-	if err := m.host.CheckMounted(); err != nil { // the host may have rebooted since the plan
+	if err := m.deps.CheckMounted(); err != nil { // the host may have rebooted since the plan
 		return out, err
 	}
 	ctx, release, err := m.beginJob(ctx, op.String())
@@ -112,7 +112,7 @@ func (m *Manager) rebuild(ctx context.Context, _ node.None) (out Result, err err
 		}
 		return m.overwrite(ctx, op)
 	}
-	if m.host.IsDatabaseRunning() {
+	if m.deps.IsDatabaseRunning() {
 		return out, fmt.Errorf("PostgreSQL is still running on %s", m.n.Config.Name)
 	}
 	if op.Undo && !op.FromRepo {
@@ -165,7 +165,7 @@ func (m *Manager) resumeFormer(ctx context.Context, op operation) (Result, error
 		return mark.Result, err
 	}
 	command := "/bin/false"
-	if m.host.Engine() != nil { // the data has all its WAL, so a failing repository does not block the undo
+	if m.deps.Engine() != nil { // the data has all its WAL, so a failing repository does not block the undo
 		command = pgbackrest.RestoreCommand(m.n.Paths.BackupConf(), p.existingData)
 	}
 	out, err := p.resume(ctx, command, m.trackProgress())

@@ -58,7 +58,7 @@ func (m *Manager) Reconcile(ctx context.Context) error {
 	}
 	held := m.downtime.Held()
 	mayRun := decideMayRun(state.Current, m.n.Config.Name)
-	if mayRun != held && (mayRun || !m.host.IsDatabaseRunning()) {
+	if mayRun != held && (mayRun || !m.deps.IsDatabaseRunning()) {
 		if state.Current == nil {
 			m.cleanUpAborted()
 		}
@@ -67,7 +67,7 @@ func (m *Manager) Reconcile(ctx context.Context) error {
 	// The cached state may be stale, and must not stop a serving PostgreSQL.
 	latest, _, err := m.state.Fetch(ctx)
 	if err != nil {
-		if !mayRun && !m.host.IsDatabaseRunning() {
+		if !mayRun && !m.deps.IsDatabaseRunning() {
 			m.holdPatroni()
 		}
 		return fmt.Errorf("the state of the restore is unknown: %w", err)
@@ -77,7 +77,7 @@ func (m *Manager) Reconcile(ctx context.Context) error {
 		return nil
 	}
 	m.holdPatroni()
-	if m.host.IsDatabaseRunning() { // this node missed the halt request
+	if m.deps.IsDatabaseRunning() { // this node missed the halt request
 		m.downtime.StopInBackground(m.daemonCtx, func(err error) {
 			if err != nil {
 				m.n.Log.Warn("cannot stop PostgreSQL for a restore of the cluster", "err", err)
@@ -168,7 +168,7 @@ func (m *Manager) handleHalt(ctx context.Context, _ node.None) (out HaltResult, 
 	if err := m.halt(stopCtx); err != nil {
 		return out, err
 	}
-	if isEmptyData(m.n.Config.Postgres.DataDir) && m.host.CheckMounted() == nil {
+	if isEmptyData(m.n.Config.Postgres.DataDir) && m.deps.CheckMounted() == nil {
 		if err := m.makeDataDir(); err != nil {
 			return out, err
 		}

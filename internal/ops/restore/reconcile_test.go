@@ -22,10 +22,10 @@ func withEtcd(t *testing.T, n *node.Node) {
 
 func TestReconcileHoldsReplicaDuringRestore(t *testing.T) {
 	n := node.New(config.Paths{}, config.File{Name: "n2", Role: cluster.RoleData},
-		config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
+		config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Deps{})
 	withEtcd(t, n)
 	pg, holds := &fakePostgres{stopped: make(chan struct{})}, &programs.Holds{}
-	r := New(n, Host{LocalPostgres: pg, Holds: holds})
+	r := New(n, Deps{LocalPostgres: pg, Holds: holds})
 	ctx := t.Context()
 	reconcile := func(when string, want bool) {
 		t.Helper()

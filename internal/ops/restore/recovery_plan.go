@@ -83,10 +83,10 @@ func (m *Manager) preferNewerBase(ctx context.Context, s selector, plan recovery
 }
 
 func (m *Manager) formerEngines() []Engine {
-	if m.host.FormerEngines == nil {
+	if m.deps.FormerEngines == nil {
 		return nil
 	}
-	return m.host.FormerEngines()
+	return m.deps.FormerEngines()
 }
 
 // planWithPendingWAL does not report WAL as missing while the primary can still archive it, for example after a switchover.

@@ -19,7 +19,7 @@ func (m *Manager) swap(ctx context.Context, _ node.None) (out Result, err error)
 	if err != nil {
 		return out, err
 	}
-	if m.host.IsDatabaseRunning() {
+	if m.deps.IsDatabaseRunning() {
 		return out, fmt.Errorf("PostgreSQL is still running on %s", m.n.Config.Name)
 	}
 	data, aside := filepath.Clean(m.n.Config.Postgres.DataDir), m.asidePath(op)

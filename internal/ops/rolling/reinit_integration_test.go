@@ -29,7 +29,7 @@ func TestReinitCopiesOnlyCheckedPrimary(t *testing.T) {
 	for _, m := range healthyMembers() {
 		status.Members = append(status.Members, m.MemberStatus)
 	}
-	n := founder.New(t, node.Host{Status: func(context.Context) api.Status { return status }})
+	n := founder.New(t, node.Deps{Status: func(context.Context) api.Status { return status }})
 	n.Paths.Run, n.Config.Ports.Postgres = t.TempDir(), 5432
 	must.Succeed(t, os.Symlink(pgserver.Start(t).Dir, n.Paths.PostgresSocket()))
 	c := testetcd.New(t)

@@ -162,7 +162,7 @@ func checkRefusal(t *testing.T, err error, wantErr string) {
 
 // A node can leave maintenance even if the primary is lost and etcd cannot name it.
 func TestLeaveMaintenanceWithoutPrimary(t *testing.T) {
-	n := node.New(config.Paths{}, config.File{Name: "n2"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	n := node.New(config.Paths{}, config.File{Name: "n2"}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 	n.SetWorld(node.World{Members: []cluster.Member{{Name: "n1"}, {Name: "n2", Maintenance: &cluster.Maintenance{}}}})
 	req := api.MaintenanceRequest{Leave: true}
 	if action, _, err := evaluateMaintenance(t.Context(), n, &req); err != nil || action != maintenanceUnmark || req.Node != "n2" {

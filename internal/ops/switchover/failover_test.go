@@ -23,7 +23,7 @@ import (
 
 func newNodeWithEtcd(t *testing.T) (*node.Node, *clientv3.Client) {
 	t.Helper()
-	n := node.New(config.Paths{}, config.File{Name: "n2", Cluster: "shop"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	n := node.New(config.Paths{}, config.File{Name: "n2", Cluster: "shop"}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 	c := testetcd.New(t)
 	n.SetEtcd(c, nil)
 	return n, c

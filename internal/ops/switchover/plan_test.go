@@ -13,7 +13,7 @@ import (
 )
 
 func TestPlanPause(t *testing.T) {
-	n := node.New(config.Paths{}, config.File{}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	n := node.New(config.Paths{}, config.File{}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 	for pause, warning := range map[bool]string{true: "a crashed PostgreSQL is not started again", false: ""} {
 		p, err := planPause(t.Context(), n, api.PauseRequest{Pause: pause})
 		if err != nil || !strings.Contains(p.Warning, warning) || (warning == "") != (p.Warning == "") {

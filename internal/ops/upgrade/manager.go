@@ -13,8 +13,8 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// Host holds the daemon state and functions that this package depends on.
-type Host struct {
+// Deps holds the daemon state and functions that this package depends on.
+type Deps struct {
 	// Foreground is true if no service manager supervises the daemon.
 	Foreground bool
 	Holds      *programs.Holds
@@ -35,7 +35,7 @@ type Host struct {
 // Manager upgrades this node's binary and coordinates cluster upgrades.
 type Manager struct {
 	*node.Node
-	host     Host
+	deps     Deps
 	image    *Image
 	binaryMu sync.Mutex // serializes receiving and starting binaries
 	unitMu   sync.Mutex // serializes writes of the systemd unit files
@@ -44,8 +44,8 @@ type Manager struct {
 }
 
 // New returns the upgrade manager of a node that runs im.
-func New(n *node.Node, im *Image, host Host) *Manager {
-	return &Manager{Node: n, image: im, host: host}
+func New(n *node.Node, im *Image, deps Deps) *Manager {
+	return &Manager{Node: n, image: im, deps: deps}
 }
 
 func (m *Manager) describeUpgrade(ctx context.Context, _ *node.Node, req api.UpgradeRequest) (api.Plan, error) {

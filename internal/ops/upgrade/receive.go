@@ -57,7 +57,7 @@ func (m *Manager) prepareTrial(ctx context.Context, sum, actor string) (_ *trial
 	if t := m.image.activeTrial(); t != nil {
 		return conflict("%s has %s on trial: wait until that is over", m.Config.Name, t.Version)
 	}
-	if m.host.Holds.StartsBlocked() {
+	if m.deps.Holds.StartsBlocked() {
 		return conflict("%s is being stopped", m.Config.Name)
 	}
 	st := m.checkCandidate(ctx, sum)
@@ -81,7 +81,7 @@ func (m *Manager) prepareTrial(ctx context.Context, sum, actor string) (_ *trial
 	if err := fsx.WriteJSON(m.Paths.Trial(), t, 0o600); err != nil {
 		return nil, err
 	}
-	if err := m.host.ExtendLeaseForRestart(); err != nil { // last, because it cannot be undone
+	if err := m.deps.ExtendLeaseForRestart(); err != nil { // last, because it cannot be undone
 		return nil, errors.Join(err, removeTrialFile(m.Paths))
 	}
 	m.Event(api.EventUpgrade, m.Config.Name, actor, "pgha %s is on trial", t.Version)
@@ -90,7 +90,7 @@ func (m *Manager) prepareTrial(ctx context.Context, sum, actor string) (_ *trial
 
 // startTrial requests the exec of the candidate and returns immediately.
 func (m *Manager) startTrial(t *trial) {
-	m.host.RequestReexec(&Reexec{Path: candidatePath(t.Installed), state: execState{Installed: t.Installed, Trial: t.ID}})
+	m.deps.RequestReexec(&Reexec{Path: candidatePath(t.Installed), state: execState{Installed: t.Installed, Trial: t.ID}})
 }
 
 // runRestart is the operation that re-executes the running binary.
@@ -105,7 +105,7 @@ func (m *Manager) runRestart(_ context.Context, _ *node.Node, o *ops.Run, _ node
 		m.binaryMu.Unlock()
 		return conflict(" has a new version on trial: wait until that is over")
 	}
-	if err := m.host.ExtendLeaseForRestart(); err != nil {
+	if err := m.deps.ExtendLeaseForRestart(); err != nil {
 		m.binaryMu.Unlock()
 		return node.None{}, err
 	}
@@ -116,7 +116,7 @@ func (m *Manager) runRestart(_ context.Context, _ *node.Node, o *ops.Run, _ node
 
 // RestartDaemon re-executes the running binary to apply a configuration change. It returns immediately.
 func (m *Manager) RestartDaemon() {
-	m.host.RequestReexec(&Reexec{Path: selfExe, state: execState{Installed: m.image.Installed}})
+	m.deps.RequestReexec(&Reexec{Path: selfExe, state: execState{Installed: m.image.Installed}})
 }
 
 // serveUpload receives a binary. The sender waits for the response, so the read deadline is extended for slow networks.

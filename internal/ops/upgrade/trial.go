@@ -30,14 +30,14 @@ func (m *Manager) health() health {
 	if m.Config.Role != cluster.RoleData {
 		return h
 	}
-	ps := m.host.Programs
+	ps := m.deps.Programs
 	for _, p := range []*supervisor.Process{ps.Patroni, ps.HAProxy} {
 		// Require a health check: a Patroni that the new version cannot start may still run briefly.
 		if st := p.Status(); st.State == supervisor.Running && st.Health.Err == "" && !st.Health.Checked.IsZero() {
 			h.Children[st.Name] = st.PID
 		}
 	}
-	switch p := m.host.Watcher.Latest(); p.Kind {
+	switch p := m.deps.Watcher.Latest(); p.Kind {
 	case postgres.Primary:
 		h.Postgres, h.Postmaster = api.Primary, p.PID
 	case postgres.Recovery:
@@ -104,7 +104,7 @@ func decideTrial(o trialObservation) (trialAction, string) {
 // observeTrial samples this node during a trial. firstRead carries the time of the first cluster state read between calls.
 func (m *Manager) observeTrial(ctx context.Context, t *trial, start time.Time, firstRead *time.Time) trialObservation {
 	now := m.health()
-	hostProblems := m.host.HostProblems()
+	hostProblems := m.deps.HostProblems()
 	now.Problems = slices.DeleteFunc(now.Problems, func(component string) bool { return slices.Contains(hostProblems, component) })
 	o := trialObservation{before: t.Before, now: now, elapsed: time.Since(start), problemTexts: m.Problems()}
 	if st, err := m.EtcdStatus(ctx); err == nil {
@@ -113,8 +113,8 @@ func (m *Manager) observeTrial(ctx context.Context, t *trial, start time.Time, f
 	if w := m.World(); firstRead.IsZero() && w.ViewReadAt.After(start) {
 		*firstRead = w.ViewReadAt
 	}
-	o.reconciled = !firstRead.IsZero() && m.host.LastReconcile().After(*firstRead)
-	if g := m.host.Gate(ctx); g != nil {
+	o.reconciled = !firstRead.IsZero() && m.deps.LastReconcile().After(*firstRead)
+	if g := m.deps.Gate(ctx); g != nil {
 		o.ownsGate, o.gateOpen = g.Self, g.Open
 	}
 	return o
@@ -142,7 +142,7 @@ func (m *Manager) runTrial(ctx context.Context) error {
 		}
 		if action == trialRollback {
 			m.Log.Error("rolling back to the previous version", "version", api.Version, "before", t.From, "why", reason)
-			m.host.RequestReexec(m.image.rollback(reason))
+			m.deps.RequestReexec(m.image.rollback(reason))
 			return nil
 		}
 		if reason != last {
@@ -242,7 +242,7 @@ func (m *Manager) reconcileUnit(ctx context.Context, last systemd.Unit, write fu
 
 // writeUnit rewrites the unit files, unless the daemon runs in the foreground.
 func (m *Manager) writeUnit(ctx context.Context, installed string) error {
-	if m.host.Foreground {
+	if m.deps.Foreground {
 		return nil
 	}
 	m.unitMu.Lock() // a trial may finish concurrently

@@ -28,9 +28,9 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// nodeHost returns the callbacks of package node.
-func (d *Daemon) nodeHost() node.Host {
-	return node.Host{
+// nodeDeps returns the callbacks of package node.
+func (d *Daemon) nodeDeps() node.Deps {
+	return node.Deps{
 		Report: d.telemetry.BuildReport, Status: d.telemetry.ClusterStatus, Etcd: d.etcd.MemberStatus,
 		Generation: func() uint64 { return d.selfFence.Generation().Number }, OnNotMember: d.selfFence.RecheckMembership,
 		Gate: d.keeper.Status,
@@ -46,9 +46,9 @@ func (d *Daemon) watcherConfig() postgres.Config {
 	}
 }
 
-// floatingHost returns the dependencies of the floating address.
-func (d *Daemon) floatingHost() floating.Host {
-	return floating.Host{
+// floatingDeps returns the dependencies of the floating address.
+func (d *Daemon) floatingDeps() floating.Deps {
+	return floating.Deps{
 		Keeper: d.keeper, Programs: d.programs, Holds: &d.holds, SelfFence: d.selfFence,
 		ListConnections: d.keeper.ListConnections,
 		OnTrial:         d.image.OnTrial,
@@ -60,18 +60,18 @@ func (d *Daemon) floatingHost() floating.Host {
 	}
 }
 
-// etcdHost returns the dependencies of the local etcd member.
-func (d *Daemon) etcdHost() etcd.Host {
-	return etcd.Host{
+// etcdDeps returns the dependencies of the local etcd member.
+func (d *Daemon) etcdDeps() etcd.Deps {
+	return etcd.Deps{
 		Log: d.opts.Log, Started: d.started, SelfFence: d.selfFence, Keeper: d.keeper,
 		Follow: d.recovery.Follow, BootstrapFromBundle: d.recovery.BootstrapFromBundle, UnlessEvicting: d.members.UnlessEvicting,
 		NextInterrupted: d.hostEvents.NextInterrupted, OnStatus: d.telemetry.RecordClusterChanges,
 	}
 }
 
-// recoveryHost returns the dependencies of quorum recovery and site moves.
-func (d *Daemon) recoveryHost() recovery.Host {
-	return recovery.Host{
+// recoveryDeps returns the dependencies of quorum recovery and site moves.
+func (d *Daemon) recoveryDeps() recovery.Deps {
+	return recovery.Deps{
 		SelfFence: d.selfFence, Etcd: d.etcd.Server, WithoutEtcd: d.etcd.WhileStopped,
 		EtcdConfig: func() embedded.Config { return d.etcd.ServerConfig(nil) },
 		SealLease:  d.keeper.Seal, RestartPatroni: d.keeper.RestartPatroni, WALPosition: d.walPosition,
@@ -85,9 +85,9 @@ func (d *Daemon) recoveryHost() recovery.Host {
 	}
 }
 
-// backupHost returns the dependencies of package backup.
-func (d *Daemon) backupHost() backup.Host {
-	return backup.Host{
+// backupDeps returns the dependencies of package backup.
+func (d *Daemon) backupDeps() backup.Deps {
+	return backup.Deps{
 		User: func() *syscall.Credential {
 			u := d.owners.Postgres
 			return &syscall.Credential{Uid: u.UID, Gid: u.GID, Groups: u.Groups}
@@ -112,9 +112,9 @@ func (d *Daemon) backupHost() backup.Host {
 	}
 }
 
-// restoreHost returns the dependencies of restores and point-in-time recovery.
-func (d *Daemon) restoreHost() restore.Host {
-	return restore.Host{
+// restoreDeps returns the dependencies of restores and point-in-time recovery.
+func (d *Daemon) restoreDeps() restore.Deps {
+	return restore.Deps{
 		Engine: func() restore.Engine {
 			if _, err := os.Stat(d.Paths.BackupConf()); err != nil {
 				return nil // backups are off
@@ -131,9 +131,9 @@ func (d *Daemon) restoreHost() restore.Host {
 	}
 }
 
-// majorHost returns the dependencies of PostgreSQL major upgrades.
-func (d *Daemon) majorHost() major.Host {
-	return major.Host{
+// majorDeps returns the dependencies of PostgreSQL major upgrades.
+func (d *Daemon) majorDeps() major.Deps {
+	return major.Deps{
 		LocalPostgres: d.programs, Holds: &d.holds,
 		UpgradeRepo: d.backups.UpgradeStanza, AllowLongPass: d.beginLongStep, Restart: d.upgrades.RestartDaemon,
 		SuspectCollations: func(ctx context.Context) ([]string, error) { return reindex.SuspectCollations(ctx, d.Node) },
@@ -142,11 +142,11 @@ func (d *Daemon) majorHost() major.Host {
 
 // openHeartbeat prepares the heartbeat process, which every node has.
 func (d *Daemon) openHeartbeat() (err error) {
-	host := heartbeatproc.Host{Log: d.opts.Log, Binary: d.image.Installed, OOMScoreAdj: programs.HeartbeatOOMScore()}
+	deps := heartbeatproc.Deps{Log: d.opts.Log, Binary: d.image.Installed, OOMScoreAdj: programs.HeartbeatOOMScore()}
 	if d.Config.Role == cluster.RoleData {
-		host.OnStatus = d.keeper.SetHeartbeatStatus
+		deps.OnStatus = d.keeper.SetHeartbeatStatus
 	}
-	d.heartbeat, err = heartbeatproc.New(d.Node, host)
+	d.heartbeat, err = heartbeatproc.New(d.Node, deps)
 	return err
 }
 
