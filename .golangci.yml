@@ -1,4 +1,4 @@
-# Configuration for make lint. tests/deps enforces the rules that linters cannot: import direction,
+# Configuration for make lint. tests/checks/deps enforces the rules that linters cannot: import direction,
 # doc comments, file sizes and forbidden calls.
 version: "2"
 
@@ -35,7 +35,7 @@ linters:
           deny:
             - { pkg: github.com/google/nftables, desc: "only the packages firewall, kernel, nftwatch and lab speak to nftables" }
         etcd-server:
-          files: ["!**/embedded/**", "!$test", "!**/tests/testetcd/**"]
+          files: ["!**/embedded/**", "!$test", "!**/tests/kit/testetcd/**"]
           deny:
             - { pkg: go.etcd.io/etcd/server, desc: only the package embedded runs an etcd server }
             - { pkg: go.etcd.io/bbolt, desc: only the package embedded reads etcd's data }

@@ -33,7 +33,7 @@ FULL_PACKAGES = $(TEST_PACKAGES) \
 	debootstrap systemd systemd-container dbus sslscan python3 python3-yaml \
 	nmap openssh-server openssh-client debian-archive-keyring prometheus \
 	python3-aiosmtpd slapd bsh gpg gpg-agent $(CLIENT_PACKAGES)
-# The drivers and compilers of tests/clients.
+# The drivers and compilers of tests/kit/clients.
 CLIENT_PACKAGES = \
 	libpq-dev python3-psycopg2 python3-psycopg python3-asyncpg python3-sqlalchemy python3-django ruby ruby-activerecord ruby-pg \
 	default-jdk-headless libpostgresql-jdbc-java libhikaricp-java libslf4j-java nodejs
@@ -46,10 +46,10 @@ VM_PACKAGES = qemu-system-x86 seabios busybox-static kmod
 # Only steps that need root use sudo; compiling does not.
 SUDO := $(if $(filter 0,$(shell id -u)),,sudo)
 GO_BIN = $(shell $(GO) env GOROOT)/bin
-PRIVILEGED = $(if $(SUDO),"$(CURDIR)/tests/privileged.sh" "$(GO_BIN)")
+PRIVILEGED = $(if $(SUDO),"$(CURDIR)/tests/tools/privileged.sh" "$(GO_BIN)")
 # AS_ROOT runs a command as root on the system, with go in its PATH.
 AS_ROOT = $(or $(PRIVILEGED),env PATH="$(GO_BIN):$$PATH") $(ON_SYSTEM)
-ROOT_EXEC = -exec '$(PRIVILEGED) "$(CURDIR)/tests/cputime.sh" $(ON_SYSTEM) $(ON_POSTGRES)'
+ROOT_EXEC = -exec '$(PRIVILEGED) "$(CURDIR)/tests/tools/cputime.sh" $(ON_SYSTEM) $(ON_POSTGRES)'
 
 # Results are not cached, because go cannot know which other programs a test runs. make lint runs vet.
 GO_TEST = env PGHA_BIN=$(abspath $(BIN)) $(GO) test -count=1 -vet=off -timeout 60m $(ROOT_EXEC)
@@ -57,11 +57,11 @@ ALL_TAGS = full,extended
 
 # The number of clusters that run at once.
 LANES ?= 3
-# tests/runner/tiers.go selects the tests of each tier. ONLY and EXCEPT name directories below tests.
+# tests/tools/runner/tiers.go selects the tests of each tier. ONLY and EXCEPT name directories below tests.
 run_tier = bin/runner -tier $(1) -lanes $(LANES) -only '$(ONLY)' -except '$(EXCEPT)' $(GO_TEST)
 
 # The three files that are older than the Python checks are exempt.
-PYTHON = $(filter-out ./assets/patroni_hook.py ./assets/patroni_launcher.py ./tests/ordinary/testdata/psycopg.py,\
+PYTHON = $(filter-out ./assets/patroni_hook.py ./assets/patroni_launcher.py ./tests/suites/applications/testdata/psycopg.py,\
 	$(shell find . -name '*.py' -not -path './.git/*' -not -path './.cache/*'))
 PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/test_[^/]*$$|_test\.py$$')
 
@@ -102,11 +102,11 @@ demo: build system ## start a three-node cluster on this machine and kill its pr
 
 screenshot: extended-deps build ## save the web page after a real failover as docs/images/failover.png
 	@mkdir -p docs/images
-	PGHA_FAILOVER_IMAGE=$(abspath bin/failover.png) $(GO_TEST) -tags $(ALL_TAGS) -v -run '^TestFailoverScreenshot$$' ./tests/operations
+	PGHA_FAILOVER_IMAGE=$(abspath bin/failover.png) $(GO_TEST) -tags $(ALL_TAGS) -v -run '^TestFailoverScreenshot$$' ./tests/suites/operations
 	cp bin/failover.png docs/images/failover.png
 
 unit: go-version ## run go test ./... without privileges; root runs it as the user nobody
-	tests/unprivileged.sh $(GO) test ./...
+	tests/tools/unprivileged.sh $(GO) test ./...
 
 test: test-deps build bin/runner ## run the unit, integration and core cluster tests (SYSTEM)
 	@$(call run_tier,test)
@@ -140,11 +140,11 @@ extended-oldest: PART_DEPS = full-deps
 # micromamba is not visible inside a SYSTEM. Without it only TestDeletedBackups fails, so the other tests still run.
 extended-scenarios: .cache/minio/installed
 .cache/minio/installed:
-	-tests/minio.sh
-$(POSTGRES_PARTS): ON_POSTGRES = "$(CURDIR)/tests/postgres.sh" $(@:extended-postgres-%=%)
+	-tests/tools/minio.sh
+$(POSTGRES_PARTS): ON_POSTGRES = "$(CURDIR)/tests/tools/postgres.sh" $(@:extended-postgres-%=%)
 $(POSTGRES_PARTS): extended-%: .cache/%/installed
 .cache/postgres-%/installed:
-	tests/postgres.sh $*
+	tests/tools/postgres.sh $*
 $(EXTENDED_PARTS): extended-%: build bin/runner
 	@$(MAKE) --no-print-directory $(PART_DEPS) SYSTEM=$(SYSTEM)
 	@$(call run_tier,$*) -timeout 4h
@@ -158,13 +158,13 @@ race: deps bin/runner ## test all packages with the race detector
 
 # Always built: go knows which sources have changed.
 bin/runner bin/system: bin/%: go-version
-	@$(GO) build -buildvcs=false -o $@ ./tests/$*
+	@$(GO) build -buildvcs=false -o $@ ./tests/tools/$*
 
 bin/pgha-race: go-version
 	CGO_ENABLED=1 $(GO) build -race $(BUILD_FLAGS) -o $@ ./cmd/pgha
 
 bin/install-packages: go-version
-	@$(GO) build -buildvcs=false -o $@ ./tests/packages
+	@$(GO) build -buildvcs=false -o $@ ./tests/tools/packages
 
 # An old Go, such as Debian 12's, would only report a syntax error in go.mod. Go 1.21 and later download the right version.
 go-version:
@@ -172,31 +172,31 @@ go-version:
 		{ echo "pgha needs Go $$(sed -n 's/^go //p' go.mod) or newer: see https://go.dev/doc/install, or set GO=/path/to/go" >&2; exit 1; }
 
 drill: deps build ## compare the drill with an independent client, and run it with other settings; needs an idle machine
-	$(GO_TEST) -tags $(ALL_TAGS) -v -run '^TestDrill(Accuracy|Variants)' ./tests/drill
+	$(GO_TEST) -tags $(ALL_TAGS) -v -run '^TestDrill(Accuracy|Variants)' ./tests/suites/drill
 
 sites: deps build ## run all tests and faults of a second site
-	$(GO_TEST) -tags $(ALL_TAGS) -timeout 3h -v ./tests/sites
-	$(GO_TEST) -tags $(ALL_TAGS) -v -run 'TestFaults/site-' ./tests/faults
-	$(GO_TEST) -tags $(ALL_TAGS) -p 1 -v -run 'WithSites|SiteMove|WithRemoteNode' ./tests/notify ./tests/systemd ./tests/major
+	$(GO_TEST) -tags $(ALL_TAGS) -timeout 3h -v ./tests/suites/sites
+	$(GO_TEST) -tags $(ALL_TAGS) -v -run 'TestFaults/site-' ./tests/suites/faults
+	$(GO_TEST) -tags $(ALL_TAGS) -p 1 -v -run 'WithSites|SiteMove|WithRemoteNode' ./tests/suites/notify ./tests/suites/systemd ./tests/suites/major
 
 # noble is Ubuntu 24.04, resolute is 26.04.
 UBUNTU ?= noble
 
 ubuntu: extended-deps build ## test booted hosts with Ubuntu's packages (UBUNTU); needs Ubuntu's mirror and keyring
-	PGHA_SUITE=$(UBUNTU) $(GO_TEST) -tags $(ALL_TAGS) -v ./tests/systemd/...
+	PGHA_SUITE=$(UBUNTU) $(GO_TEST) -tags $(ALL_TAGS) -v ./tests/suites/systemd/...
 
 newest: deps build ## test the programs of Debian testing in the sandbox, on booted hosts
-	PGHA_SUITE=testing $(GO_TEST) -tags $(ALL_TAGS) -v -run TestManagedPrograms ./tests/systemd
+	PGHA_SUITE=testing $(GO_TEST) -tags $(ALL_TAGS) -v -run TestManagedPrograms ./tests/suites/systemd
 
 host-events: deps build ## pause hosts after a notice from a stand-in for Azure, and measure the clients' waits
-	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestHostPause ./tests/hostevents
+	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestHostPause ./tests/suites/hostevents
 
 # Any two PostgreSQL versions in Debian; 18 comes from testing.
 FROM ?= 15
 TO ?= 17
 
 major: deps build ## upgrade from PostgreSQL 15 (FROM) to 17 (TO), roll back and upgrade again, under writes
-	PGHA_FROM=$(FROM) PGHA_TO=$(TO) $(GO_TEST) -tags $(ALL_TAGS) -v ./tests/major
+	PGHA_FROM=$(FROM) PGHA_TO=$(TO) $(GO_TEST) -tags $(ALL_TAGS) -v ./tests/suites/major
 
 # A run takes hours; ROUNDS=1 injects each fault once.
 ROUNDS ?= 20
@@ -211,33 +211,33 @@ PROBES ?= 3
 
 lifetime: deps build ## check random sequences of failures, backups and restores against a model (SEED, SEEDS, STEPS)
 	PGHA_SEED=$(SEED) PGHA_SEEDS=$(SEEDS) PGHA_STEPS=$(STEPS) PGHA_PROBES=$(PROBES) \
-		$(GO_TEST) -tags $(ALL_TAGS) -timeout 48h -v -run TestLifetime ./tests/lifetime
-	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestNotifyTargetsAfterRecovery ./tests/notify
+		$(GO_TEST) -tags $(ALL_TAGS) -timeout 48h -v -run TestLifetime ./tests/suites/lifetime
+	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestNotifyTargetsAfterRecovery ./tests/suites/notify
 
-# A version of tests/postgres.sh; empty for that of the system.
+# A version of tests/tools/postgres.sh; empty for that of the system.
 POSTGRES =
 
-churn: ON_POSTGRES = $(if $(POSTGRES),"$(CURDIR)/tests/postgres.sh" $(POSTGRES))
+churn: ON_POSTGRES = $(if $(POSTGRES),"$(CURDIR)/tests/tools/postgres.sh" $(POSTGRES))
 churn: deps build $(if $(POSTGRES),.cache/postgres-$(POSTGRES)/installed) ## compare rows after generated statements during a rejoin and a backup (SEED, SEEDS, POSTGRES)
-	PGHA_SEED=$(SEED) PGHA_SEEDS=$(SEEDS) $(GO_TEST) -tags $(ALL_TAGS) -timeout 12h -v -run TestFileChurn ./tests/backups
+	PGHA_SEED=$(SEED) PGHA_SEEDS=$(SEEDS) $(GO_TEST) -tags $(ALL_TAGS) -timeout 12h -v -run TestFileChurn ./tests/suites/backups
 
 recovery: deps build ## break clusters, and recover them only as pgha status advises (STATES: seeds or names)
-	PGHA_STATES="$(STATES)" $(GO_TEST) -tags $(ALL_TAGS) -timeout 48h -v -run TestRecoveryStates ./tests/recovery
+	PGHA_STATES="$(STATES)" $(GO_TEST) -tags $(ALL_TAGS) -timeout 48h -v -run TestRecoveryStates ./tests/suites/recovery
 
 soak: deps build lifetime ## run make lifetime, inject every fault 20 times (ROUNDS) and write docs/FAULTS.md
 	PGHA_SCHEDULES=$(SCHEDULES) PGHA_FIRST=$$(date +%s)00000 $(GO) test -tags full -timeout 48h -v -run Simulation ./internal/gate
-	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -tags full -race -timeout 48h $(ROOT_EXEC) -v -run TestFaults ./tests/faults
-	PGHA_BIN=$(abspath $(BIN)) PGHA_TIMES=$(ROUNDS) $(GO) test -tags full -timeout 12h $(ROOT_EXEC) -v -run TestInstant ./tests/faults
-	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -tags full -race -timeout 2h $(ROOT_EXEC) -v -run TestThree ./tests/e2e
-	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) $(GO) test -tags full -timeout 2h $(ROOT_EXEC) -v -run TestSwitchover ./tests/operations
+	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -tags full -race -timeout 48h $(ROOT_EXEC) -v -run TestFaults ./tests/suites/faults
+	PGHA_BIN=$(abspath $(BIN)) PGHA_TIMES=$(ROUNDS) $(GO) test -tags full -timeout 12h $(ROOT_EXEC) -v -run TestInstant ./tests/suites/faults
+	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -tags full -race -timeout 2h $(ROOT_EXEC) -v -run TestThree ./tests/suites/bootstrap
+	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) $(GO) test -tags full -timeout 2h $(ROOT_EXEC) -v -run TestSwitchover ./tests/suites/operations
 
 # Debian releases to scan. Scans are slow because the CPU is emulated.
 SUITES ?= bookworm trixie
 
 scan: deps build ## run a cluster on hardened hosts; scan with OpenSCAP and Lynis before and after; write docs/HARDENING.md
-	$(GO_TEST) -tags $(ALL_TAGS) -v -run HardenedHosts ./tests/systemd
+	$(GO_TEST) -tags $(ALL_TAGS) -v -run HardenedHosts ./tests/suites/systemd
 	@$(SUDO) bin/install-packages $(VM_PACKAGES) openssh-client
-	$(GO) build -buildvcs=false -o bin/scan ./tests/scan
+	$(GO) build -buildvcs=false -o bin/scan ./tests/tools/scan
 	@set -e; for suite in $(SUITES); do \
 		$(SUDO) env PGHA_SUITE=$$suite PGHA_BIN=$(abspath $(BIN)) PGHA_CACHE=$(PGHA_CACHE) bin/scan; \
 	done
@@ -253,20 +253,20 @@ BUILD = yes
 bench: deps $(if $(filter no,$(BUILD)),,build) ## measure outages and costs of pgha and of Debian's packages (ROWS, RUNS); write docs/BENCHMARKS.md
 ifeq ($(ROWS),major)
 # This row uses its own hosts and only prints its result.
-	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Pause -benchtime $(RUNS)x ./tests/major
+	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Pause -benchtime $(RUNS)x ./tests/suites/major
 else ifeq ($(ROWS),verify)
-	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Verification -benchtime $(RUNS)x ./tests/backups
+	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Verification -benchtime $(RUNS)x ./tests/suites/backups
 else ifeq ($(ROWS),import)
 	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Comparison -benchtime $(RUNS)x ./internal/ops/dbimport
 else
 	@$(AS_ROOT) bin/install-packages $(BENCH_PACKAGES)
-	$(GO) build -buildvcs=false -o bin/bench ./tests/bench
+	$(GO) build -buildvcs=false -o bin/bench ./tests/tools/bench
 	@$(AS_ROOT) env PGHA_BIN=$(abspath $(BIN)) \
 		ROWS="$(ROWS)" RUNS=$(RUNS) SYSTEMS="$(SYSTEMS)" PROFILE="$(PROFILE)" KEEP=$(KEEP) SIZE=$(SIZE) bin/bench
 endif
 
 azure: ## validate contrib/azure and plan it with a mocked provider; needs tofu or micromamba
-	tests/azure.sh
+	tests/tools/azure.sh
 
 FUZZTIME ?= 30s
 

@@ -112,7 +112,7 @@ func TestMetricsAreExported(t *testing.T) {
 	for _, e := range exprs {
 		for _, name := range metricName.FindAllString(e, -1) {
 			references++
-			// tests/operations checks the etcd and process metrics on a real cluster.
+			// tests/suites/operations checks the etcd and process metrics on a real cluster.
 			if strings.HasPrefix(name, "pgha_") && !exported[name] && !exported[strings.TrimSuffix(name, "_bucket")] {
 				t.Errorf("%s is not exported, but asked for by %s", name, e)
 			}

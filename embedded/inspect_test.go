@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func walSegments(t *testing.T, cfg Config) []string {

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // Debian's Patroni must parse the gateway's errors. It handles expired leases and retryable errors; any other error costs it the

@@ -8,7 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/internal/base/snapfile"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestDecideMaintenance(t *testing.T) {

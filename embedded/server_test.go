@@ -18,10 +18,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/grpclog"
 
-	"pgha/tests/cluster/testpki"
-	"pgha/tests/freeport"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/freeport"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testpki"
+	"pgha/tests/kit/wait"
 )
 
 const testTimeout = 90 * time.Second

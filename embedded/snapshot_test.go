@@ -10,7 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/internal/base/snapfile"
-	"pgha/tests/safety"
+	"pgha/tests/kit/safety"
 )
 
 var withAll = []clientv3.OpOption{clientv3.WithFromKey()}

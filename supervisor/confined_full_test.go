@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"pgha/supervisor/confine"
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 // The host's HAProxy must start, reload and respond while confined.

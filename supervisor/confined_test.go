@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/supervisor/confine"
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 func assertConfinement(t *testing.T, st Status, level confine.Level) {

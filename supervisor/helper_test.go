@@ -17,7 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"pgha/internal/base/procstat"
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 // TestMain also lets the test binary run as a separate supervisor that tests can kill.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"pgha/internal/base/procstat"
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 // A daemon that a child started in its own session inherits our marker but must not be touched.

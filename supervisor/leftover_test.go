@@ -13,7 +13,7 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/procstat"
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 const tickScript = `i=0; while :; do i=$((i+1)); echo "tick $i"; sleep 0.05; done`

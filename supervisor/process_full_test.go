@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 func TestHungChildIsKilledAndRestarted(t *testing.T) {

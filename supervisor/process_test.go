@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 func TestStopSendsSIGTERMFirst(t *testing.T) {

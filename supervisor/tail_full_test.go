@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 // canCollapse reports whether dir's file system supports FALLOC_FL_COLLAPSE_RANGE.

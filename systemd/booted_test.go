@@ -19,7 +19,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"pgha/internal/model/pki"
-	"pgha/tests/externalca"
+	"pgha/tests/kit/externalca"
 )
 
 func TestReadPEMFiles(t *testing.T) {

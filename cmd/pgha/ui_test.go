@@ -8,7 +8,7 @@ import (
 
 	"github.com/creack/pty"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestInterruptEndsPrompt(t *testing.T) {

@@ -22,8 +22,8 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
-	"pgha/tests/freeport"
-	"pgha/tests/wait"
+	"pgha/tests/kit/freeport"
+	"pgha/tests/kit/wait"
 )
 
 // openTestDaemon returns a data node that has its files but is not running and has no etcd.

@@ -16,8 +16,8 @@ import (
 	"pgha/internal/node/install"
 	"pgha/internal/node/selffence"
 	"pgha/internal/ops"
-	"pgha/tests/freeport"
-	"pgha/tests/wait"
+	"pgha/tests/kit/freeport"
+	"pgha/tests/kit/wait"
 )
 
 // TestCARotationSteps runs the steps against etcd, with a member that is down and a member of a past generation.

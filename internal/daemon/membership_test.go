@@ -29,8 +29,8 @@ import (
 	"pgha/internal/ops"
 	"pgha/internal/ops/member"
 	"pgha/internal/pg/patroni"
-	"pgha/tests/freeport"
-	"pgha/tests/wait"
+	"pgha/tests/kit/freeport"
+	"pgha/tests/kit/wait"
 )
 
 // etcdFixture is a node, n1, with three etcd voters in this process. n4 is a learner that never started.

@@ -13,8 +13,8 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // declaredOperations returns the operations as the features declare them.
@@ -31,7 +31,7 @@ func declaredOperations() map[string]ops.Spec {
 }
 
 // longOperation is a row of the table of pairs. Every operation survives a lost terminal, attaches a repeated command, delays the
-// maintenance window and admits a scheduled backup. The deletion of backups has its table in ops/backup, and tests/pairs has the
+// maintenance window and admits a scheduled backup. The deletion of backups has its table in ops/backup, and tests/suites/pairs has the
 // real bodies.
 type longOperation struct {
 	kind, request, command string

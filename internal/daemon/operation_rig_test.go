@@ -15,9 +15,9 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
-	"pgha/tests/must"
-	"pgha/tests/testetcd"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testetcd"
+	"pgha/tests/kit/wait"
 )
 
 // operationRig runs the real runner on a real etcd. The body of its operation is a stand-in that waits at one step.

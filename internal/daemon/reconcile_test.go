@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 func TestLongStepIsNotAStall(t *testing.T) {

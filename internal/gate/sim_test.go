@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/safety"
+	"pgha/tests/kit/safety"
 )
 
 // newWorld builds the cluster for a seed.

@@ -6,7 +6,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 func TestRoutineBehindSchedule(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 
 	"pgha/internal/gate"
 	"pgha/internal/pg/patroni"
-	"pgha/tests/must"
-	"pgha/tests/testetcd"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testetcd"
 )
 
 // Replicas yield to the target of a pending Patroni switchover request, but ignore completed and future requests.

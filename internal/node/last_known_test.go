@@ -12,7 +12,7 @@ import (
 	"pgha/internal/gate"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/patroni"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestEvaluateCoverage(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 func TestStatedAddressNeedsOwnCertificate(t *testing.T) {

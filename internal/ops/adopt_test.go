@@ -18,9 +18,9 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
-	"pgha/tests/must"
-	"pgha/tests/testetcd"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testetcd"
+	"pgha/tests/kit/wait"
 )
 
 const testKind = "reinit"

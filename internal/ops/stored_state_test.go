@@ -11,7 +11,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
-	"pgha/tests/testetcd"
+	"pgha/tests/kit/testetcd"
 )
 
 // lossyKV drops the responses to its next few transactions.

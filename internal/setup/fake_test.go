@@ -22,7 +22,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
 	"pgha/systemd"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 var errInjected = errors.New("injected failure")

@@ -14,7 +14,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 var localNode = NodeOptions{Name: "n1", Address: "192.0.2.1"}

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"pgha/internal/model/config"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestResetRefusesDuringSetup(t *testing.T) {

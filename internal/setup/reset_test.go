@@ -8,7 +8,7 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestResetAndLeave(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/ops/backup"
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
-	"pgha/tests/objectstore"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/objectstore"
 )
 
 // The repository's access key was rotated after the recovery key was saved.

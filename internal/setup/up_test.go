@@ -13,7 +13,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // The tests replace probeHosts, so they never contact these addresses.

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // TestHookUnderApt runs apt in a private root, without dpkg, and with a script in the place of pgha.

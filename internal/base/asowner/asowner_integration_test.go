@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/pgserver"
 )
 
 // The superuser's default privileges would let the owner put triggers on the helper tables.

@@ -7,7 +7,7 @@ import (
 	"os"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestLinksOfOtherUsers(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestOwnLinksResolveAsInTheKernel(t *testing.T) {

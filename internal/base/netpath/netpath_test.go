@@ -6,8 +6,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // listen returns a server that never accepts, like a hung one. Its kernel drops the segments above limit bytes.

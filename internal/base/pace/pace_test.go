@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/procstat"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // onBusyDisk returns a paced context whose disk always has one request, and answers it after latency.

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 const (

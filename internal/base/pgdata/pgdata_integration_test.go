@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // startIn runs a process in dir as uid until stop is called.

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"pgha/internal/base/pgdata"
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
 )
 
 func TestCopySearch(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"pgha/internal/base/pgdata"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func newPair(t *testing.T) (primary, standby server) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"pgha/internal/base/pgdata"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestWALOfCrashedPrimary(t *testing.T) { testCrashedPrimary(t, 1) }

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // writeOnlyWAL returns a directory that has nothing but pg_wal, with a recycled segment after the last one.

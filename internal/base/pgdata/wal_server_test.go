@@ -16,8 +16,8 @@ import (
 
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/poll"
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
 )
 
 // server is a PostgreSQL that a test crashes, copies and damages.

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgsession"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/pgserver"
 )
 
 func TestForEachDatabaseSkipsUnusable(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgsession"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/pgserver"
 )
 
 func TestKeptSession(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgsession"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/pgserver"
 )
 
 // Before PostgreSQL 17 there are no login triggers, and the same sessions must do without the parameter that skips them.

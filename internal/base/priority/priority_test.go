@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 func allThreadsRaised() bool {

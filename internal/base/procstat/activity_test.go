@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestActivityCountsWrites(t *testing.T) {

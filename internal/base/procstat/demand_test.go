@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 func TestDemandIncludesChildren(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"pgha/internal/base/diskuse"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/config"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/pgserver"
 )
 
 func TestOwnersOfLargeFilesAreStopped(t *testing.T) {

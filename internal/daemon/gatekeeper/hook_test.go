@@ -15,8 +15,8 @@ import (
 	"pgha/internal/base/procstat"
 	"pgha/internal/gate"
 	"pgha/supervisor"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // ownerHost is the store, kernel and clock of a gate whose write lease never expires.

@@ -11,7 +11,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
-	"pgha/tests/testetcd"
+	"pgha/tests/kit/testetcd"
 )
 
 // The leader key survives while Patroni is stopped for a long time.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/testetcd"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testetcd"
 )
 
 func TestDecideStalledShutdown(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"pgha/internal/host/firewall"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestIsContainerBridge(t *testing.T) {

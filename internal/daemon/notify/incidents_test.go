@@ -11,7 +11,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func addMembers(w *world) {

@@ -14,7 +14,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
-	"pgha/tests/founder"
+	"pgha/tests/kit/founder"
 )
 
 // TestApplyCA takes a node's files through a CA rotation, then replays an older state, as an attacker with write access to etcd could.

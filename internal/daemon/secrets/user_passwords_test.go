@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
 )
 
 func TestExpiringPasswords(t *testing.T) {

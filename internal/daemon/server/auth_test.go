@@ -25,7 +25,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 var members = []cluster.Member{{Name: "n1", Role: cluster.RoleData}, {Name: "n2", Role: cluster.RoleData}}

@@ -13,8 +13,8 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgprogress"
-	"pgha/tests/must"
-	"pgha/tests/testetcd"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testetcd"
 )
 
 // In each case, something changes for an hour, and then nothing does. Time passes by backdating the stored run.

@@ -17,9 +17,9 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/pgsession"
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
+	"pgha/tests/kit/wait"
 )
 
 type testServer struct {

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"pgha/internal/gate"
-	"pgha/tests/freeport"
-	"pgha/tests/safety"
-	"pgha/tests/wait"
+	"pgha/tests/kit/freeport"
+	"pgha/tests/kit/safety"
+	"pgha/tests/kit/wait"
 )
 
 // fakeKernel records the heartbeat deadline.

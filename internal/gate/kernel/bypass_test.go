@@ -17,7 +17,7 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 const proxyPort = 5432

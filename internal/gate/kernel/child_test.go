@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // The test binary re-executes itself as a daemon that opens the gate. childEnv selects the mode.

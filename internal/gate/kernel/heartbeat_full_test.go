@@ -6,8 +6,8 @@ import (
 	"sync"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // No packet is dropped by the updates of either process, or by turning the heartbeat lease on or off.

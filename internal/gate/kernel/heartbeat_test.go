@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"pgha/internal/gate"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func (h *host) renewHeartbeat(d time.Duration) {

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 func TestHoldDelaysOnlyNewConnections(t *testing.T) {

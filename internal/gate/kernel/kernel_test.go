@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/internal/gate"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 const closedRuleset = `table inet pgha_gate {

@@ -21,9 +21,9 @@ import (
 	"github.com/vishvananda/netns"
 
 	"pgha/internal/gate"
-	"pgha/tests/must"
-	"pgha/tests/safety"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/safety"
+	"pgha/tests/kit/wait"
 )
 
 const (

@@ -16,8 +16,8 @@ import (
 
 	"github.com/vishvananda/netns"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // pooledHost is a primary's host with the listeners of HAProxy and of a pooler.

@@ -5,8 +5,8 @@ package kernel
 import (
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/safety"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/safety"
 )
 
 // The reply to a COMMIT that finished too late stays in the socket, even after the server exits. It must not reach the client

@@ -8,7 +8,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 func TestDropTimeWait(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 // startTraffic runs continuous round trips on every route until stop is called, except while the caller holds pause.

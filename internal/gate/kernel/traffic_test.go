@@ -11,7 +11,7 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestClosedAfterInstall(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestOnlyMembersAreUntracked(t *testing.T) {

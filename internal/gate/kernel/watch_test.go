@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // watch runs Watch until the test ends. changes receives a value after each handled change.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestWithhold(t *testing.T) {

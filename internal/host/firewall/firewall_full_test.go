@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 func TestJoinPortIsRateLimited(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 // TestTextMatchesKernelRuleset loads the ruleset's text with nft in one namespace and applies the policy over netlink in another.

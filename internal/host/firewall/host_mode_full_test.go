@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 func TestConntrackPickupExpires(t *testing.T) {

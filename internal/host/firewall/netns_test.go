@@ -21,7 +21,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 // inNS runs do on a dedicated thread in the namespace. The thread is never unlocked, so no other goroutine can run there.

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 func TestJoinLimitIsPerSource(t *testing.T) {

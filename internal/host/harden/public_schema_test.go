@@ -5,7 +5,7 @@ package harden
 import (
 	"testing"
 
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/pgserver"
 )
 
 func TestClosingPublicSchemaSparesOwner(t *testing.T) {

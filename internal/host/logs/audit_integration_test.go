@@ -14,9 +14,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"pgha/tests/freeport"
-	"pgha/tests/pgserver"
-	"pgha/tests/wait"
+	"pgha/tests/kit/freeport"
+	"pgha/tests/kit/pgserver"
+	"pgha/tests/kit/wait"
 )
 
 // awaitEvents returns the events, each with its whole message and the SQLSTATE of a failure, once they include last.

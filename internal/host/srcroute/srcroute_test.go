@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/host"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // network is a host with the node's address on one link, and a tunnel on another.

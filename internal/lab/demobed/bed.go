@@ -1,5 +1,5 @@
 // Package demobed runs a real pgha cluster on a lab's hosts with the same commands that an operator would type, and watches it with
-// real clients. The demo uses it, and tests/testbed extends it.
+// real clients. The demo uses it, and tests/kit/testbed extends it.
 package demobed
 
 import (
@@ -108,7 +108,7 @@ func (b *Bed) Start(ctx context.Context, host string, args ...string) error {
 // a short log starts, raft looks up an entry that etcd (compactRaftLog) has dropped as applied.
 const etcdRaceMessage = "error scanning unapplied entries"
 
-// EtcdCrashNotice is printed on standard error, with the host's name, for each restart after that crash. tests/runner counts it.
+// EtcdCrashNotice is printed on standard error, with the host's name, for each restart after that crash. tests/tools/runner counts it.
 const EtcdCrashNotice = "etcd crashed while it started (" + etcdRaceMessage + "); restarting pgha, as systemd would, on"
 
 // Output returns the standard output of the host's most recent daemon.

@@ -1,4 +1,4 @@
-// Package netlab simulates hosts with Linux namespaces on one machine, for the demo. tests/lab adds faults to it.
+// Package netlab simulates hosts with Linux namespaces on one machine, for the demo. tests/kit/lab adds faults to it.
 //
 // A host is a set of network, mount, PID, UTS and IPC namespaces whose PID 1 is this binary, re-executed (see [RunIfInit]). It
 // has its own /etc/pgha, /var/lib/pgha, /var/log/pgha, /run, /dev/shm, /proc, /etc/hosts and host name, and shares the rest of

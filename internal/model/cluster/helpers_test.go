@@ -15,8 +15,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/internal/model/pki"
-	"pgha/tests/testetcd"
-	"pgha/tests/wait"
+	"pgha/tests/kit/testetcd"
+	"pgha/tests/kit/wait"
 )
 
 // etcd is the one real etcd that all tests of the package share.

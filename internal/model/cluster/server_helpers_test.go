@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"pgha/internal/model/pki"
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 func breakSignature(t testing.TB, csrPEM []byte) []byte {

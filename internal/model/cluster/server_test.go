@@ -25,7 +25,7 @@ import (
 
 	"pgha/internal/base/limit"
 	"pgha/internal/model/pki"
-	"pgha/tests/freeport"
+	"pgha/tests/kit/freeport"
 )
 
 func TestJoinData(t *testing.T) {

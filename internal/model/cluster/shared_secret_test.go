@@ -18,7 +18,7 @@ import (
 
 	"pgha/internal/base/limit"
 	"pgha/internal/model/pki"
-	"pgha/tests/freeport"
+	"pgha/tests/kit/freeport"
 )
 
 func TestParseSharedSecret(t *testing.T) {

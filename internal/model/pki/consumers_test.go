@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 // These tests pass a bundle, as both certificate and key file, to the programs that use it in production.

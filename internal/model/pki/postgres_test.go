@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/freeport"
-	"pgha/tests/pgserver"
-	"pgha/tests/wait"
+	"pgha/tests/kit/freeport"
+	"pgha/tests/kit/pgserver"
+	"pgha/tests/kit/wait"
 )
 
 func lookupUserIDs(t *testing.T, name string) (uid, gid int) {

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 func TestMutualTLS(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/externalca"
+	"pgha/tests/kit/externalca"
 )
 
 func withNames(commonName string, names ...string) func(*x509.Certificate) {

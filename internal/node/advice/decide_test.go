@@ -23,7 +23,7 @@ func healthyFacts() Facts {
 			{Name: "w", Role: cluster.RoleWitness, Reachable: true, Etcd: api.EtcdVoter}}}
 }
 
-// TestDecide has the states that tests/recoverymodel does not enumerate.
+// TestDecide has the states that tests/checks/recoverymodel does not enumerate.
 func TestDecide(t *testing.T) {
 	type member = *api.MemberStatus
 	damage := api.DataState{Damage: []datacheck.Finding{{Fault: datacheck.MissingFile}}}

@@ -1,7 +1,7 @@
 // Package advice chooses the next step towards a healthy cluster. Status, doctor, the web page and the refusals of the recovery
 // commands all show its result.
 //
-// Invariants, which tests/recoverymodel checks over all states:
+// Invariants, which tests/checks/recoverymodel checks over all states:
 //
 //   - The command of a step accepts the state in which it is advised.
 //   - Silence proves nothing. A step that gives up a node comes after the step that brings it back, and names it in IfLost.

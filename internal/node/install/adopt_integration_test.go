@@ -16,7 +16,7 @@ import (
 
 	"pgha/internal/model/cluster"
 	"pgha/supervisor"
-	"pgha/tests/manual"
+	"pgha/tests/kit/manual"
 )
 
 // oldServer is a PostgreSQL that predates pgha.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/manual"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/manual"
+	"pgha/tests/kit/pgserver"
 )
 
 func TestPreviewAdoption(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"pgha/internal/model/config"
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 // A daemon that does not serve its socket yet must also be stopped before its data is moved.

@@ -14,8 +14,8 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/supervisor"
-	"pgha/tests/must"
-	"pgha/tests/testetcd"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testetcd"
 )
 
 func TestDecideSetAside(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 // testHost is a node that runs only the Monitor.

@@ -17,7 +17,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/install"
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 func TestMembershipJobRetriesUntilRemoved(t *testing.T) {

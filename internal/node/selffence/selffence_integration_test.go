@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/tests/founder"
-	"pgha/tests/wait"
+	"pgha/tests/kit/founder"
+	"pgha/tests/kit/wait"
 )
 
 // newInstalledMonitor returns the Monitor of a node that has its files but is not running.

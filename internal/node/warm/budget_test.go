@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestBudgetAllowsOneFillAndThenASustainedRate(t *testing.T) {

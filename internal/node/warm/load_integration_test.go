@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 func TestLoadCachesOnlyTheListedPages(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // fakeAttacher holds attachments by name, and files of backups by LABEL/NAME. Reading a nil file fails.

@@ -18,7 +18,7 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // archiveRead stands for the work of listing an archive.

@@ -12,7 +12,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestFullDiskDiscardsWALOnlyAsLastResort(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestDecideEnable(t *testing.T) {

@@ -19,8 +19,8 @@ import (
 	"pgha/internal/ops"
 	"pgha/internal/ops/integrity"
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
-	"pgha/tests/testetcd"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testetcd"
 )
 
 // withEtcd gives a node an etcd of its own.

@@ -19,7 +19,7 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // TestExternalRepoEndToEnd backs up a real PostgreSQL to a directory, from the first access through a repository outage.

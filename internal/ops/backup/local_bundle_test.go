@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestLocalRepositoryHasItsKey(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"pgha/internal/base/diskuse"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestDecideRepoNodes(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestDecideProbeLevel(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // A failed installation is no longer reported once pgBackRest is installed or not needed.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestRestartpointsEndWithFirstFile(t *testing.T) {

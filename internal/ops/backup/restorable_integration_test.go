@@ -21,7 +21,7 @@ import (
 	"pgha/internal/pg/datacheck"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgtool"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // TestRepositoryLifecycle takes a real repository through a new tablespace, a damaged page and its replacement by another one.

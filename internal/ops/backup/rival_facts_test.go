@@ -19,8 +19,8 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
-	"pgha/tests/testetcd"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testetcd"
 )
 
 // sharedRepo is an external repository to which another cluster may have written.

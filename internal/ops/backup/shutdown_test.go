@@ -11,7 +11,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // An archive-push that hangs during a shutdown is killed, and later pushes fail immediately.

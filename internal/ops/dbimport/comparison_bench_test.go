@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"pgha/tests/freeport"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/freeport"
+	"pgha/tests/kit/pgserver"
 )
 
 // benchTableSQL creates a table of 500 MB with common types.

@@ -15,9 +15,9 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/tests/freeport"
-	"pgha/tests/pgserver"
-	"pgha/tests/wait"
+	"pgha/tests/kit/freeport"
+	"pgha/tests/kit/pgserver"
+	"pgha/tests/kit/wait"
 )
 
 // TestGeneratedSources imports PGHA_SEEDS random databases, from PGHA_SEED on.

@@ -15,9 +15,9 @@ import (
 
 	"pgha/api"
 	"pgha/internal/ops"
-	"pgha/tests/freeport"
-	"pgha/tests/pgserver"
-	"pgha/tests/wait"
+	"pgha/tests/kit/freeport"
+	"pgha/tests/kit/pgserver"
+	"pgha/tests/kit/wait"
 )
 
 const (

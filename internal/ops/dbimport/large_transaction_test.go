@@ -5,7 +5,7 @@ package dbimport
 import (
 	"testing"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 // A slow row filter stands in for millions of changes to unpublished tables: the walsender is busy and has nothing to send.

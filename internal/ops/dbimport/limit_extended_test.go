@@ -14,8 +14,8 @@ import (
 	"pgha/internal/base/poll"
 	"pgha/internal/base/stall"
 	"pgha/internal/ops"
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
 )
 
 // The server is real. The simulated clock stands still during its queries.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // The script of postgis_topology leaves the database's search_path in the session.

@@ -13,9 +13,9 @@ import (
 	"pgha/api"
 	"pgha/internal/base/poll"
 	"pgha/internal/pg/sqladmin"
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
-	"pgha/tests/traps"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
+	"pgha/tests/kit/traps"
 )
 
 // server has the database app with the traps, its owner app, and the read-only user reader.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func (s server) testUpdate(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 	"pgha/internal/node/datasafety"
 	"pgha/internal/pg/datacheck"
 	"pgha/internal/pg/patroni"
-	"pgha/tests/must"
-	"pgha/tests/testetcd"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testetcd"
 )
 
 func TestRewindGuardKeepsDoubtfulData(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"pgha/internal/node/datasafety"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // TestLauncherKeepsDivergedData checks that the launcher sends these names.

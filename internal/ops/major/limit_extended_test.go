@@ -17,8 +17,8 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
 )
 
 // The servers are real. The simulated clock stands still during their queries.

@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/host"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // TestReadLogical queries a real PostgreSQL with an active and an inactive slot.

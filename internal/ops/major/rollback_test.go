@@ -16,8 +16,8 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
-	"pgha/tests/must"
-	"pgha/tests/testetcd"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testetcd"
 )
 
 var upgraded = upgradeState{Phase: phaseAwaitFinish, From: 15, To: 17, Node: "n1", RollbackNode: "n2",

@@ -3,7 +3,7 @@ package member
 import (
 	"testing"
 
-	"pgha/tests/recoverymodel"
+	"pgha/tests/checks/recoverymodel"
 )
 
 func TestAdvisedReplacementIsAccepted(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/tests/recoverymodel"
+	"pgha/tests/checks/recoverymodel"
 )
 
 func TestAdvisedRecoveryIsAccepted(t *testing.T) {

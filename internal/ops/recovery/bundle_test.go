@@ -19,7 +19,7 @@ import (
 	"pgha/internal/node/install"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
-	"pgha/tests/founder"
+	"pgha/tests/kit/founder"
 )
 
 // TestBootstrapFromBundle restores a cluster on a host that has only its recovery bundle.

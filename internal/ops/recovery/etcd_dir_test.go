@@ -8,7 +8,7 @@ import (
 	"testing/fstest"
 
 	"pgha/embedded"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestExchangeEtcdDirStaysOnLinkedDisk(t *testing.T) {

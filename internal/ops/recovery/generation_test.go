@@ -29,10 +29,10 @@ import (
 	"pgha/internal/node/selffence"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
-	"pgha/tests/founder"
-	"pgha/tests/freeport"
-	"pgha/tests/safety"
-	"pgha/tests/wait"
+	"pgha/tests/kit/founder"
+	"pgha/tests/kit/freeport"
+	"pgha/tests/kit/safety"
+	"pgha/tests/kit/wait"
 )
 
 // testNode is a bootstrap node that runs only etcd.

@@ -13,8 +13,8 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
-	"pgha/tests/founder"
-	"pgha/tests/testetcd"
+	"pgha/tests/kit/founder"
+	"pgha/tests/kit/testetcd"
 )
 
 // A stopped member's database may be older than the state that this node recorded.

@@ -19,7 +19,7 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/node/advice"
-	"pgha/tests/recoverymodel"
+	"pgha/tests/checks/recoverymodel"
 )
 
 func TestAdvisedRestoreIsAccepted(t *testing.T) {

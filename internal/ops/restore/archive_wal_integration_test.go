@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"pgha/internal/base/stall"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // A backlog of any size is awaited, as long as its files reach the repository.

@@ -13,7 +13,7 @@ import (
 	"pgha/api"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestCheckCleanupIsRetried(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestCheckDetectsStaleAndCorruptData(t *testing.T) {

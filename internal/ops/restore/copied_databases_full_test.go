@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
 )
 
 // A second replay of the copy would give it the later, empty table of its template.

@@ -15,8 +15,8 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/ops/restore/external"
 	"pgha/internal/pg/patroni"
-	"pgha/tests/must"
-	"pgha/tests/safety"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/safety"
 )
 
 // asideServer is a server on data that a restore has moved aside.

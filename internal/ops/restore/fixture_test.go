@@ -19,7 +19,7 @@ import (
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/postgres"
 	"pgha/supervisor"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // fixture is a running PostgreSQL that archives into a directory.

@@ -12,7 +12,7 @@ import (
 
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // flakyEngine records the last restore's options and can simulate an unreachable repository.

@@ -13,8 +13,8 @@ import (
 
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
-	"pgha/tests/safety"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/safety"
 )
 
 func TestFreshHostRestoresLostDatabase(t *testing.T) {

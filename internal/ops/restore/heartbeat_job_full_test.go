@@ -10,7 +10,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestIdlePrimarySkipsHeartbeats(t *testing.T) {

@@ -3,7 +3,7 @@ package restore
 import (
 	"testing"
 
-	"pgha/tests/wait"
+	"pgha/tests/kit/wait"
 )
 
 func TestMain(m *testing.M) { wait.ExitWithoutLeaks(m.Run()) }

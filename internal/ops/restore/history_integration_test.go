@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
-	"pgha/tests/safety"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/safety"
 )
 
 // TestRestoreAbandonedTimeline restores a lost database to an earlier time, writes to it, and then restores the end of the

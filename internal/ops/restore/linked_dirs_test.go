@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"pgha/internal/base/diskuse"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestDecideSpaceByDisk(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"pgha/internal/base/fsx"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestLinksToRootsDirectoriesAreRefused(t *testing.T) {

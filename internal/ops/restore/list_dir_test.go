@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // makeUnreadable puts a link to itself at path, which not even root can list.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestDecideMayRun(t *testing.T) {

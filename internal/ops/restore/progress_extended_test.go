@@ -13,8 +13,8 @@ import (
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/stall"
 	"pgha/internal/pg/postgres/tablerestore"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 func TestPacedReplayEndsAtPlannedWAL(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/postgres"
-	"pgha/tests/must"
-	"pgha/tests/safety"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/safety"
 )
 
 // startLive runs the live server on the current data directory, with that directory's settings, until stop is called.

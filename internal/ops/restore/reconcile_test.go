@@ -9,8 +9,8 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
-	"pgha/tests/must"
-	"pgha/tests/testetcd"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testetcd"
 )
 
 // withEtcd gives a node an etcd of its own.

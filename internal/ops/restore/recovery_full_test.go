@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/tests/must"
-	"pgha/tests/safety"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/safety"
 )
 
 func (f *fixture) now(t *testing.T) (to target) {

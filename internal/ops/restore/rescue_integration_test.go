@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"pgha/internal/gate"
-	"pgha/tests/must"
-	"pgha/tests/safety"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/safety"
+	"pgha/tests/kit/wait"
 )
 
 // TestRescueReplaysRemainingWAL restores from a data directory that has nothing but pg_wal.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"pgha/internal/pg/pgtool"
-	"pgha/tests/must"
-	"pgha/tests/safety"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/safety"
 )
 
 // The copy is interrupted once by its caller and once by the next daemon.

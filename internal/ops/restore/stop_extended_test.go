@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestRestoreWithMisdatedBackups(t *testing.T) {

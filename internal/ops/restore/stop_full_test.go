@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"pgha/internal/pg/postgres/drops"
-	"pgha/tests/clock"
-	"pgha/tests/must"
-	"pgha/tests/safety"
+	"pgha/tests/kit/clock"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/safety"
 )
 
 const ordersSQL = "SELECT id FROM public.orders ORDER BY 1"

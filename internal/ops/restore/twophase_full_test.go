@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/must"
-	"pgha/tests/safety"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/safety"
 )
 
 // lateStateFiles restores a backup as if it had reached pg_twophase only after the live server's latest checkpoint.

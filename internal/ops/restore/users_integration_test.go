@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"pgha/internal/ops/restore/external"
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
 )
 
 func TestRevivedAccess(t *testing.T) {

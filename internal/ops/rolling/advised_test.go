@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"pgha/internal/ops/switchover"
-	"pgha/tests/recoverymodel"
+	"pgha/tests/checks/recoverymodel"
 )
 
 func TestAdvisedReinitIsAccepted(t *testing.T) {

@@ -16,11 +16,11 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
-	"pgha/tests/founder"
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
-	"pgha/tests/testetcd"
-	"pgha/tests/wait"
+	"pgha/tests/kit/founder"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
+	"pgha/tests/kit/testetcd"
+	"pgha/tests/kit/wait"
 )
 
 // A failover can happen while reinit verifies the primary.

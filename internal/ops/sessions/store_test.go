@@ -13,7 +13,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/pg/activity"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 var noon = time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)

@@ -5,7 +5,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/gate"
-	"pgha/tests/recoverymodel"
+	"pgha/tests/checks/recoverymodel"
 )
 
 func TestAdvisedFailoverIsAccepted(t *testing.T) {

@@ -17,8 +17,8 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
-	"pgha/tests/must"
-	"pgha/tests/testetcd"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testetcd"
 )
 
 func newNodeWithEtcd(t *testing.T) (*node.Node, *clientv3.Client) {

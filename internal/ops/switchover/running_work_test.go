@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
+	"pgha/tests/kit/wait"
 )
 
 func TestReadWork(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/pgserver"
 
 	"github.com/jackc/pgx/v5"
 )

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
 )
 
 // manySubtransactions commits two thirds of its subtransactions, and aborts the others.

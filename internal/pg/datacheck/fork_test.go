@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"pgha/internal/base/pgdata"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestDivergedFindsOnlyLosses(t *testing.T) {

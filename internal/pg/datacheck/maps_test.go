@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestClearMapChangesOnlyInvalidPagesOfMaps(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
 )
 
 // pair is a primary with a streaming replica, and the tablespace "extra".

@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestResumedScanSkipsNoDamage(t *testing.T) {

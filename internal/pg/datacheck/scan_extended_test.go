@@ -7,7 +7,7 @@ import (
 	"os"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestManyScansUnderLoad(t *testing.T) { testNoFalseAlarm(t, startPair(t, true), 40) }

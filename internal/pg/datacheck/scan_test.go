@@ -16,7 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func overwrite(offset int64, data []byte) func(string) error {

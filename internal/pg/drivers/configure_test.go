@@ -50,7 +50,7 @@ func TestTimersFollowProfile(t *testing.T) {
 	}
 }
 
-// Without these settings, the drivers do not get past a silent host: see tests/clients.
+// Without these settings, the drivers do not get past a silent host: see tests/kit/clients.
 func TestSettingsThatRecoveryNeeds(t *testing.T) {
 	balanced := twoNodes()
 	balanced.Route, balanced.Addresses = LoadBalancer, []Address{{"db.example.com", "5432"}}

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/cluster/testpki"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testpki"
 )
 
 // TestValidate checks every profile with a real HAProxy, for IPv4 and IPv6.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")

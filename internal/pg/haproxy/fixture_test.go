@@ -23,10 +23,10 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/cluster/testpki"
-	"pgha/tests/freeport"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/freeport"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testpki"
+	"pgha/tests/kit/wait"
 )
 
 const (

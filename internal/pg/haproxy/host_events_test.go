@@ -10,8 +10,8 @@ import (
 	"net/netip"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 func TestLeavePoolOnlyWhilePeerIsUp(t *testing.T) {

@@ -14,10 +14,10 @@ import (
 
 	"go.uber.org/goleak"
 
-	"pgha/tests/cluster/testpki"
-	"pgha/tests/freeport"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/freeport"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testpki"
+	"pgha/tests/kit/wait"
 )
 
 var discard = log.New(io.Discard, "", 0)

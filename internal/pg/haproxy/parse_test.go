@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestParseStat(t *testing.T) {

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/freeport"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/freeport"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // TestCancelAndDirectRoutes checks the two routes that avoid the pooler.

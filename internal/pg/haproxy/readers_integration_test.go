@@ -8,9 +8,9 @@ import (
 	"net/netip"
 	"testing"
 
-	"pgha/tests/cluster/testpki"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testpki"
+	"pgha/tests/kit/wait"
 )
 
 // TestFallbackReaders lists the readers of an old and of the current worker, among sessions of other routes.

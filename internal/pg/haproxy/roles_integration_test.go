@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // TestVouchingExpires lets pgha contradict Patroni, and then fall silent.

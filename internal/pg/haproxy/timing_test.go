@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 func TestRoutingFollowsPatroni(t *testing.T) {

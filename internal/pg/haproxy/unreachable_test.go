@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 func TestHealthFailsWhilePrimaryIsUnreachable(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"context"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // analyzeFixture returns a server whose autovacuum is on but analyzes no table.

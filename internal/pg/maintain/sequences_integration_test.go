@@ -5,8 +5,8 @@ package maintain
 import (
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 func TestUnloggedSequencesWorkAfterPromotion(t *testing.T) {

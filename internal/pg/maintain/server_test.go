@@ -12,8 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgsession"
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
 )
 
 // server is a real PostgreSQL whose settings are in its data directory, so that a standby inherits them.

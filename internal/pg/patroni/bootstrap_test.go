@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestDecideBootstrapRepair(t *testing.T) {

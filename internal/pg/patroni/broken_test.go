@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // newCompleteDataDir has one file of each part that findLackingPart requires.

@@ -18,8 +18,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // TestCluster runs two real Patroni nodes with the rendered configuration: the first bootstraps, the second joins. Each step

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"pgha/internal/base/host"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // TestDataDir inspects a data directory from a real initdb, before and after corrupting it.

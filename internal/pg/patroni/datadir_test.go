@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestInspectDataDirEdgeCases(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // TestSingleNode starts a cluster of one real Patroni with the rendered configuration.

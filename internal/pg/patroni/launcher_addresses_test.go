@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestLauncherLooksUpNoName(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"pgha/tests/cache"
-	"pgha/tests/must"
+	"pgha/tests/kit/cache"
+	"pgha/tests/kit/must"
 )
 
 // TestLauncherStarts starts each Patroni version that Debian ships. The launcher verifies its patches and is silent on success.

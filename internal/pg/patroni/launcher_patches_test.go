@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // The guide's table has the launcher's patches in their order, says which are optional, and names tests that exist.

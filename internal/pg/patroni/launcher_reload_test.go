@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"pgha/internal/base/fsx"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 func TestSettingsChangeAroundStart(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
 )
 
 // runServerScript runs a file of testdata as the user of a new, stopped server, and checks that it prints want.

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/pgserver"
 )
 
 // damagedWAL judges copies of a running server's WAL, which has segments of 1 MB. Only the daemon and the recovery are stubs.

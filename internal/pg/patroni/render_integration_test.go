@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // TestRenderQuoting checks that Patroni's YAML library reads back keys and values that have a special meaning in YAML.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // fakeAPI answers every request with code and body and records the last request.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // checkStartable damages a data directory from initdb in several ways, and repairs it each time.

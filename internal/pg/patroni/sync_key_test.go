@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/safety"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/safety"
+	"pgha/tests/kit/wait"
 )
 
 // testSyncKeyRequiresWaitingCommits restarts a standby while the leader's checkpointer cannot reload the settings, as during an

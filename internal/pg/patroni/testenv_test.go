@@ -20,10 +20,10 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 
 	"pgha/internal/base/host"
-	"pgha/tests/cluster/testpki"
-	"pgha/tests/freeport"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/freeport"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/testpki"
+	"pgha/tests/kit/wait"
 )
 
 // testEnv is one etcd and any number of Patroni nodes on this host, all using TLS.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // TestUnfinishedRule prepares directories with the daemon's functions, and asks both the daemon and the launcher about each.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // TestValidate gives real Patroni a good file and bad ones.

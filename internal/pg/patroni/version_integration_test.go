@@ -5,7 +5,7 @@ package patroni
 import (
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // The module's version must match the version that the binary prints.

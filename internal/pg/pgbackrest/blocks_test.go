@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/safety"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/safety"
 )
 
 // Backups with and without blocks may depend on each other. A pgBackRest without blocks takes the same backups with whole files.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // TestDocumentedCommands checks that pgBackRest's help lists each command that this package runs.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"pgha/internal/base/azure"
-	"pgha/tests/must"
-	"pgha/tests/objectstore"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/objectstore"
 )
 
 func TestDelegatedSASExpiresWithItsKey(t *testing.T) {

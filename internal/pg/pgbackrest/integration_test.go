@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/must"
-	"pgha/tests/safety"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/safety"
+	"pgha/tests/kit/wait"
 )
 
 // TestPointInTimeRecovery backs up a real PostgreSQL, restores it to before a DROP TABLE, and then damages the repository.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // A label from a zone east of UTC or from a fast clock blocks no later backup, and changes no date.

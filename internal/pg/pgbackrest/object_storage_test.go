@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/objectstore"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/objectstore"
 )
 
 // TestObjectStores backs up one database to both Azure Blob Storage and S3.

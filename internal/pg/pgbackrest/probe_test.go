@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/objectstore"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/objectstore"
 )
 
 // TestProbe probes other stores while a server archives to a repository of type cifs, which must stay complete.

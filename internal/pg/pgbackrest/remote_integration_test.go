@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"pgha/internal/base/host"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // pgBackRest sends its greeting only if it accepts the options.

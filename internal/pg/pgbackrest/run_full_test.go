@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // A large database's WAL listing exceeds maxOutputBytes. Padding replaces most entries here, which would be slow to parse.

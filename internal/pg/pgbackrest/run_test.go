@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // A cancelled, crashed or missing program is reported as such.

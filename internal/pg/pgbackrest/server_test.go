@@ -14,8 +14,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/host"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 const testPort = 5442 // names the socket; nothing listens on it

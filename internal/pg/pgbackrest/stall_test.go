@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"pgha/internal/base/stall"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func scriptRunner(t *testing.T, script string) Runner {

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/must"
-	"pgha/tests/safety"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/safety"
 )
 
 func TestRemoveUnexpiredBackup(t *testing.T) {

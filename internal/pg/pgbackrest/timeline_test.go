@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // Timeline 2 forks from 1 in segment 5 after a PITR, 3 continues 2, and 4 forks from the end of 1.

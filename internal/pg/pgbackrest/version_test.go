@@ -3,7 +3,7 @@ package pgbackrest
 import (
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestSupportsPostgres(t *testing.T) {

@@ -15,11 +15,11 @@ import (
 	"time"
 
 	"pgha/internal/base/host"
-	"pgha/tests/cluster/testpki"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/pgserver"
+	"pgha/tests/kit/testpki"
 
 	"github.com/jackc/pgx/v5"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 const (

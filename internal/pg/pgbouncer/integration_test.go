@@ -13,7 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // TestLogin checks that only PostgreSQL's users can log in, with their own passwords.

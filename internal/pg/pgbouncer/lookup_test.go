@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // psql runs statements in one transaction as the superuser.

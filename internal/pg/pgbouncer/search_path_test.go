@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // tracksSearchPath reports whether PgBouncer restores a client's search_path for each transaction, which needs PostgreSQL to report it.

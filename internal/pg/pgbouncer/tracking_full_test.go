@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"pgha/tests/cache"
-	"pgha/tests/must"
+	"pgha/tests/kit/cache"
+	"pgha/tests/kit/must"
 )
 
 // TestTrackedStateOnDebian13 covers a PgBouncer that tracks IntervalStyle and prepared statements, also on a host with Debian 12's.

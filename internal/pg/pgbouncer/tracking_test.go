@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // TestTrackedState covers the installed PgBouncer.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"pgha/internal/base/pgdata"
-	"pgha/tests/pgserver"
-	"pgha/tests/wait"
+	"pgha/tests/kit/pgserver"
+	"pgha/tests/kit/wait"
 )
 
 func TestMeterFollowsServer(t *testing.T) {

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/procstat"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 func checkGone(t *testing.T, dir string, want bool) {

@@ -5,8 +5,8 @@ package postgres
 import (
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 func TestReadHealthNamesBlockers(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // TestInspectionCostIsBounded counts the sessions and statements of a minute in the log of a server with 200 databases and 20,000 tables.

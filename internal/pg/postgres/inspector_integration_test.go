@@ -14,8 +14,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgsession"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // testInspector inspects a server as the daemon does, with a clock that advances only between passes.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestLibraryPaths(t *testing.T) {

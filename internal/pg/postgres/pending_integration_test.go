@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 func TestPendingSettingsIncludeRemovedParameters(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // Another spelling of a built-in plugin stands in for a third party's.

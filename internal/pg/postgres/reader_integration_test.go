@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // startWithReader starts the server and returns a Reader that logs in as a statistics-only role.

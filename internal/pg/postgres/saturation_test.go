@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/procstat"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // A stopped postmaster stands for one that gets no CPU time.

@@ -21,8 +21,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgdata"
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // testTimeout allows for a very busy machine; no test is expected to reach it.

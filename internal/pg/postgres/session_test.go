@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgsession"
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func TestSessionsIgnoreApplicationDefaults(t *testing.T) {

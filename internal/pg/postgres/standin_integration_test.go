@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/wait"
 )
 
 // The stand-in stays connected throughout, like that of a daemon which has missed each change of the setting.

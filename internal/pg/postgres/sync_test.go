@@ -6,7 +6,7 @@ import (
 	"context"
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 // TestSyncWaiting counts the commits that wait for a standby that is not there.

@@ -5,7 +5,7 @@ package sqladmin
 import (
 	"testing"
 
-	"pgha/tests/must"
+	"pgha/tests/kit/must"
 )
 
 func (s server) testOwnAccess(t *testing.T) {

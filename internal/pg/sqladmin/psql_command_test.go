@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
 )
 
 func TestPsqlCommandRunsAsPrinted(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"pgha/tests/pgserver"
-	"pgha/tests/traps"
+	"pgha/tests/kit/pgserver"
+	"pgha/tests/kit/traps"
 )
 
 const pathlessSQL = `CREATE SCHEMA "a, 'b"; ALTER DATABASE shop SET search_path = "a, 'b", public; SET search_path = public, "a, 'b";

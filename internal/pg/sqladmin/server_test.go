@@ -6,7 +6,7 @@ import (
 	"context"
 	"testing"
 
-	"pgha/tests/pgserver"
+	"pgha/tests/kit/pgserver"
 
 	"github.com/jackc/pgx/v5"
 )

@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"pgha/internal/host/logs"
-	"pgha/tests/must"
-	"pgha/tests/pgserver"
-	"pgha/tests/wait"
+	"pgha/tests/kit/must"
+	"pgha/tests/kit/pgserver"
+	"pgha/tests/kit/wait"
 )
 
 func TestServerLogHasNoLiteral(t *testing.T) {

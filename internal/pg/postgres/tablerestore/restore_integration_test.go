@@ -14,8 +14,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/jackc/pgx/v5"
 
-	"pgha/tests/pgserver"
-	"pgha/tests/traps"
+	"pgha/tests/kit/pgserver"
+	"pgha/tests/kit/traps"
 )
 
 //go:embed testdata/shop.sql

@@ -1,6 +1,0 @@
-package clustertest
-
-import "pgha/tests/pgserver"
-
-// DataDir is PostgreSQL's data directory on a test host.
-var DataDir = "/var/lib/pgha/postgres/" + pgserver.Major() + "/data"

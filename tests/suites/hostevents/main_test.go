@@ -1,0 +1,20 @@
+//go:build full && extended
+
+// Package hostevents tests announced host maintenance, against stand-ins for Azure.
+package hostevents
+
+import (
+	"os"
+	"testing"
+
+	"pgha/tests/kit/clustertest"
+	"pgha/tests/kit/lab"
+)
+
+// bin is the binary under test: PGHA_BIN, or a fresh build.
+var bin string
+
+func TestMain(m *testing.M) {
+	lab.MaybeInit()
+	os.Exit(clustertest.Main(m, &bin))
+}

@@ -1,0 +1,74 @@
+package main
+
+import (
+	_ "embed"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"pgha/tests/kit/cache"
+	"pgha/tests/kit/machine"
+)
+
+//go:embed enter.sh
+var enterScript string
+
+// goPaths is a part of the output of go env.
+type goPaths struct{ GOROOT, GOCACHE, GOMODCACHE, GOTMPDIR, GOMOD string }
+
+// enter replaces this process with the command, so that signals and the exit status need no relay.
+func enter(root, suite string, command []string) error {
+	if _, err := os.Stat(root); err != nil {
+		return fmt.Errorf("%w: run make deps SYSTEM=%s", err, suite)
+	}
+	paths, err := readGoPaths()
+	if err != nil {
+		return err
+	}
+	unshare, err := exec.LookPath("unshare")
+	if err != nil {
+		return err
+	}
+	shared := strings.Join(sharedDirectories(paths), "\n")
+	args := []string{unshare, "--mount", "--propagation=private", "/bin/sh", "-c", enterScript, "enter.sh", root, shared}
+	variables := []string{
+		"PATH=" + paths.GOROOT + "/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+		"GOCACHE=" + paths.GOCACHE,
+		"GOMODCACHE=" + paths.GOMODCACHE,
+		"LANG=C.UTF-8", // the system lacks the machine's locales
+		machine.SuiteEnv + "=" + suite,
+	}
+	return syscall.Exec(unshare, slices.Concat(args, variables, command), os.Environ())
+}
+
+func readGoPaths() (paths goPaths, err error) {
+	cmd := exec.Command("go", "env", "-json", "GOROOT", "GOCACHE", "GOMODCACHE", "GOTMPDIR", "GOMOD")
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return paths, fmt.Errorf("%s: %w", cmd, err)
+	}
+	err = json.Unmarshal(out, &paths)
+	return paths, err
+}
+
+// sharedDirectories returns the machine's directories that the system sees under the same names, each after its parents.
+func sharedDirectories(paths goPaths) []string {
+	repository := filepath.Dir(paths.GOMOD)
+	dirs := []string{"/tmp", "/var/tmp", os.TempDir(), cache.Dir(), repository, paths.GOROOT, paths.GOCACHE, paths.GOMODCACHE}
+	if paths.GOTMPDIR != "" {
+		dirs = append(dirs, paths.GOTMPDIR)
+	}
+	// The upgrade tests read the history, which a linked worktree keeps elsewhere. They report it themselves if there is none.
+	history, err := exec.Command("git", "-c", "safe.directory=*", "rev-parse", "--path-format=absolute", "--git-common-dir").Output()
+	if err == nil {
+		dirs = append(dirs, strings.TrimSpace(string(history)))
+	}
+	slices.Sort(dirs)
+	return slices.Compact(dirs)
+}
