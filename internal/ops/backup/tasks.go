@@ -33,7 +33,7 @@ var (
 type State struct {
 	On      bool `json:"on"`
 	Running bool `json:"running,omitempty"`
-	// AsksPrimary is true if the node can take backups as a replica.
+	// AsksPrimary is true if the node can take backups as a replica. Every node reports it while backups are on.
 	AsksPrimary bool         `json:"asks_primary,omitempty"`
 	Size        int64        `json:"size,omitempty"` // of the database, in bytes
 	Backups     []api.Backup `json:"backups,omitempty"`
@@ -76,7 +76,7 @@ type Deps struct {
 	Settings func() Settings
 	// Engine returns the backup engine and its repository number, or nil while backups are off. The default is pgBackRest.
 	Engine func() (Engine, int)
-	// CanBackUpReplica is true if the engine can reach a primary on another host.
+	// CanBackUpReplica has no effect.
 	CanBackUpReplica bool
 	// FreeSpace returns the repository's free bytes, or a negative number if unknown.
 	FreeSpace func() int64
@@ -134,7 +134,7 @@ func (m *Manager) state(ctx context.Context) (State, error) {
 	if engine == nil {
 		return State{}, nil
 	}
-	s := State{On: true, AsksPrimary: m.deps.CanBackUpReplica}
+	s := State{On: true, AsksPrimary: true}
 	info, err := readRepoInfo(ctx, engine, repo)
 	if err != nil {
 		s.Problem = err.Error()
