@@ -16,26 +16,27 @@ import (
 func (l *Local) Bootstrap(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	store, err := l.Store()
+	store, err := l.n.Store()
 	if err != nil { // etcd has stopped meanwhile
 		return err
 	}
-	if id, err := store.Identity(ctx); err == nil && id.ID == l.State.ClusterID {
+	if id, err := store.Identity(ctx); err == nil && id.ID == l.n.State.ClusterID {
 		return l.MarkBootstrapped()
 	}
-	if l.State.Settings == nil {
+	if l.n.State.Settings == nil {
 		return errors.New("bootstrap the cluster: the settings that init wrote are missing from the state file: pgha reset, " +
 			"then init again")
 	}
-	secrets, err := os.ReadFile(l.Paths.Secrets())
+	secrets, err := os.ReadFile(l.n.Paths.Secrets())
 	if err != nil {
 		return fmt.Errorf("read secrets: %w", err)
 	}
-	caKey, err := os.ReadFile(l.Paths.SealedCAKey())
+	caKey, err := os.ReadFile(l.n.Paths.SealedCAKey())
 	if err != nil {
 		return fmt.Errorf("read CA key: %w", err)
 	}
-	if err := store.Create(ctx, l.State.Identity(), install.SelfMember(l.Config, l.State), *l.State.Settings, secrets, caKey); err != nil {
+	self := install.SelfMember(l.n.Config, l.n.State)
+	if err := store.Create(ctx, l.n.State.Identity(), self, *l.n.State.Settings, secrets, caKey); err != nil {
 		return err
 	}
 	return l.MarkBootstrapped()
@@ -43,7 +44,7 @@ func (l *Local) Bootstrap(ctx context.Context) error {
 
 // bootstrapFromRestore creates this node's etcd data from a lost cluster's state, on the first start after pgha init --restore.
 func (l *Local) bootstrapFromRestore(ctx context.Context) error {
-	if !l.State.Restored || l.State.Adopted != "" || l.bootstrapped.Load() {
+	if !l.n.State.Restored || l.n.State.Adopted != "" || l.bootstrapped.Load() {
 		return nil
 	}
 	if err := l.deps.BootstrapFromBundle(ctx); err != nil {
@@ -52,7 +53,7 @@ func (l *Local) bootstrapFromRestore(ctx context.Context) error {
 	if err := l.MarkBootstrapped(); err != nil {
 		return err
 	}
-	return os.Remove(l.Paths.Restored())
+	return os.Remove(l.n.Paths.Restored())
 }
 
 // MarkBootstrapped prevents this node from bootstrapping a cluster again.
@@ -60,7 +61,7 @@ func (l *Local) MarkBootstrapped() error {
 	if l.bootstrapped.Load() {
 		return nil
 	}
-	if err := l.UpdateState(func(s *config.State) { s.Bootstrapped = true }); err != nil {
+	if err := l.n.UpdateState(func(s *config.State) { s.Bootstrapped = true }); err != nil {
 		return fmt.Errorf("record the cluster's bootstrap: %w", err)
 	}
 	l.bootstrapped.Store(true)

@@ -16,8 +16,8 @@ func (l *Local) isDataLoss(startErr error) bool {
 	if errors.Is(startErr, embedded.ErrCorrupt) || errors.Is(startErr, embedded.ErrNeedsRejoin) {
 		return true
 	}
-	hasRun := !l.LastKnown().At.IsZero() && l.deps.SelfFence.JoinPeer() == ""
-	_, err := os.Stat(filepath.Join(l.Paths.Etcd(), "member"))
+	hasRun := !l.n.LastKnown().At.IsZero() && l.deps.SelfFence.JoinPeer() == ""
+	_, err := os.Stat(filepath.Join(l.n.Paths.Etcd(), "member"))
 	return startErr != nil && hasRun && errors.Is(err, fs.ErrNotExist)
 }
 

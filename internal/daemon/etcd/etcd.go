@@ -36,7 +36,7 @@ type Deps struct {
 
 // Local is this node's etcd member, whether it runs or not.
 type Local struct {
-	*node.Node
+	n    *node.Node
 	deps Deps
 
 	server       atomic.Pointer[embedded.Server] // changed by Publish
@@ -54,7 +54,7 @@ type Local struct {
 
 // New returns the member of n, which is not running yet.
 func New(n *node.Node, deps Deps) *Local {
-	l := &Local{Node: n, deps: deps, jobs: make(chan etcdJob)}
+	l := &Local{n: n, deps: deps, jobs: make(chan etcdJob)}
 	l.bootstrapped.Store(n.State.Bootstrapped)
 	return l
 }

@@ -44,11 +44,11 @@ const (
 
 // LoadHashMismatch reads the mismatch that an earlier daemon recorded. After a restart, too few members may be up to detect it again.
 func (l *Local) LoadHashMismatch() {
-	reason, err := os.ReadFile(l.Paths.EtcdDiffers())
+	reason, err := os.ReadFile(l.n.Paths.EtcdDiffers())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		l.Log.Warn("cannot read whether etcd's data differs", "err", err)
+		l.n.Log.Warn("cannot read whether etcd's data differs", "err", err)
 	}
-	if result, err := os.ReadFile(l.Paths.EtcdCompared()); err == nil && len(result) == 0 {
+	if result, err := os.ReadFile(l.n.Paths.EtcdCompared()); err == nil && len(result) == 0 {
 		l.hashChecked.Store(true) // a power loss can lose writes, a daemon restart cannot
 	}
 	if len(reason) == 0 {
@@ -72,7 +72,7 @@ func (l *Local) recordEtcdMismatch(text, remedy string) {
 	if text != "" {
 		err = errors.New(text)
 	}
-	l.RecordCondition(c, err)
+	l.n.RecordCondition(c, err)
 }
 
 // DistrustReason returns why the local etcd member is distrusted, or "".
@@ -98,12 +98,12 @@ func (l *Local) saveHashCheckResult() {
 	if reason == "" && !l.hashChecked.Load() {
 		return
 	}
-	path := l.Paths.EtcdCompared()
+	path := l.n.Paths.EtcdCompared()
 	previous, err := os.ReadFile(path)
 	if err != nil || string(previous) != reason {
 		err = fsx.WriteFile(path, []byte(reason), 0o644, fsx.KeepOwner, fsx.KeepOwner)
 	}
-	l.Problem(api.CodeEtcdCheckFile, err)
+	l.n.Problem(api.CodeEtcdCheckFile, err)
 }
 
 // hashCheck is the job that compares the local etcd member with the others. Each result determines the next interval.
@@ -160,7 +160,7 @@ func (l *Local) compareEtcdHashes(ctx context.Context, srv *embedded.Server, ela
 		defer l.markHashChecked() // the gate must get the result first
 	}
 	if err != nil {
-		l.Log.Debug("cannot compare etcd's members", "err", err)
+		l.n.Log.Debug("cannot compare etcd's members", "err", err)
 		return delay
 	}
 	st, err := srv.Status(ctx)
@@ -168,8 +168,8 @@ func (l *Local) compareEtcdHashes(ctx context.Context, srv *embedded.Server, ela
 		return delay
 	}
 	previous := l.DistrustReason()
-	reason, problem := decideHashMismatch(previous, c, l.Config.Role == cluster.RoleData, st.IsLeader, done)
-	if reason != previous || len(l.ProblemsOf(api.CodeEtcdMismatchFile)) > 0 { // retry a write that failed, such as on a full disk
+	reason, problem := decideHashMismatch(previous, c, l.n.Config.Role == cluster.RoleData, st.IsLeader, done)
+	if reason != previous || len(l.n.ProblemsOf(api.CodeEtcdMismatchFile)) > 0 { // retry a write that failed, such as on a full disk
 		l.setHashMismatch(ctx, reason)
 	}
 	if !done {
@@ -194,8 +194,8 @@ func (l *Local) compareEtcdHashes(ctx context.Context, srv *embedded.Server, ela
 
 // hasMixedVersions reports whether a reachable node runs another version of pgha, which may hash different data.
 func (l *Local) hasMixedVersions() bool {
-	for _, r := range l.Peers.RecentReports() {
-		if r.Name != l.Config.Name && r.Version != api.Version {
+	for _, r := range l.n.Peers.RecentReports() {
+		if r.Name != l.n.Config.Name && r.Version != api.Version {
 			return true
 		}
 	}
@@ -268,9 +268,9 @@ func (l *Local) setHashMismatch(ctx context.Context, reason string) {
 	}
 	var err error
 	if reason != "" {
-		err = fsx.WriteFile(l.Paths.EtcdDiffers(), []byte(reason), 0o600, fsx.KeepOwner, fsx.KeepOwner)
-	} else if err = os.Remove(l.Paths.EtcdDiffers()); errors.Is(err, fs.ErrNotExist) {
+		err = fsx.WriteFile(l.n.Paths.EtcdDiffers(), []byte(reason), 0o600, fsx.KeepOwner, fsx.KeepOwner)
+	} else if err = os.Remove(l.n.Paths.EtcdDiffers()); errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	l.ProblemContext(ctx, api.CodeEtcdMismatchFile, err)
+	l.n.ProblemContext(ctx, api.CodeEtcdMismatchFile, err)
 }

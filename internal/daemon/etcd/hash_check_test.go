@@ -79,14 +79,14 @@ func TestDecideHashCheckDone(t *testing.T) {
 
 // An earlier write failure is cleared once the file is up to date.
 func TestSaveHashCheckResultClearsProblem(t *testing.T) {
-	n := newBareLocal()
-	n.Paths = config.Paths{Run: t.TempDir(), Lib: t.TempDir()}
-	n.hashChecked.Store(true)
-	if err := os.WriteFile(n.Paths.EtcdCompared(), nil, 0o600); err != nil {
+	l := newBareLocal()
+	l.n.Paths = config.Paths{Run: t.TempDir(), Lib: t.TempDir()}
+	l.hashChecked.Store(true)
+	if err := os.WriteFile(l.n.Paths.EtcdCompared(), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n.Problem(api.CodeEtcdCheckFile, errors.New("no space left on device"))
-	if n.saveHashCheckResult(); len(n.Problems()) > 0 {
-		t.Error(n.Problems())
+	l.n.Problem(api.CodeEtcdCheckFile, errors.New("no space left on device"))
+	if l.saveHashCheckResult(); len(l.n.Problems()) > 0 {
+		t.Error(l.n.Problems())
 	}
 }

@@ -43,13 +43,13 @@ func NewLeaderDuties(l *Local) *LeaderDuties {
 func (d *LeaderDuties) run(ctx context.Context) error {
 	passCtx, cancel := context.WithTimeout(ctx, leaderPassTimeout)
 	defer cancel()
-	d.local.ProblemContext(ctx, api.CodeMembership, d.runPass(passCtx))
+	d.local.n.ProblemContext(ctx, api.CodeMembership, d.runPass(passCtx))
 	return nil
 }
 
 func (d *LeaderDuties) runPass(ctx context.Context) error {
 	srv := d.local.Server()
-	store, err := d.local.Store()
+	store, err := d.local.n.Store()
 	if srv == nil || err != nil {
 		return nil
 	}
@@ -57,9 +57,9 @@ func (d *LeaderDuties) runPass(ctx context.Context) error {
 	if err != nil {
 		return nil // Run reports it
 	}
-	if d.local.Config.Role != cluster.RoleData { // data nodes get better and earlier signals from PostgreSQL and the gate
-		leader := d.local.World().View.Leader
-		d.local.Pacer.Observe(node.Sample{Leader: leader, Late: !st.HasLeader, Unreachable: d.local.Peers.UnreachableCount()})
+	if d.local.n.Config.Role != cluster.RoleData { // data nodes get better and earlier signals from PostgreSQL and the gate
+		leader := d.local.n.World().View.Leader
+		d.local.n.Pacer.Observe(node.Sample{Leader: leader, Late: !st.HasLeader, Unreachable: d.local.n.Peers.UnreachableCount()})
 	}
 	d.local.deps.OnStatus(st)
 	if !st.HasLeader {
@@ -81,28 +81,28 @@ func (d *LeaderDuties) runPass(ctx context.Context) error {
 
 // UpdateOwnMember marks this node as a full member once its etcd member participates, and keeps its recorded version current.
 func (d *LeaderDuties) UpdateOwnMember(ctx context.Context, store *cluster.Store) error {
-	for _, m := range d.local.World().Members {
-		if m.Name != d.local.Config.Name || (m.State == cluster.StateMember && m.Version == api.Version && !m.Unproven) {
+	for _, m := range d.local.n.World().Members {
+		if m.Name != d.local.n.Config.Name || (m.State == cluster.StateMember && m.Version == api.Version && !m.Unproven) {
 			continue
 		}
 		var old cluster.Member // as stored: the cached member list may be stale
 		err := store.UpdateMember(ctx, m.Name, func(m *cluster.Member) error {
 			old = *m
 			m.State, m.Version = cluster.StateMember, api.Version
-			m.Confirm(d.local.Config.Role)
+			m.Confirm(d.local.n.Config.Role)
 			return nil
 		})
 		switch {
 		case err != nil:
 			return err
 		case old.State != cluster.StateMember:
-			d.local.Event(api.EventMembership, m.Name, api.ActorPgha, "%s has joined as a %s node, at %s", m.Name, m.Role, m.Addr)
+			d.local.n.Event(api.EventMembership, m.Name, api.ActorPgha, "%s has joined as a %s node, at %s", m.Name, m.Role, m.Addr)
 		case old.Version == api.Version && !old.Unproven:
 		case old.Version == api.Version:
-			d.local.Event(api.EventSecrets, m.Name, api.ActorPgha,
-				"%s has reconfirmed its role as a %s node: the proof of its role had been removed from the member list", m.Name, d.local.Config.Role)
+			d.local.n.Event(api.EventSecrets, m.Name, api.ActorPgha,
+				"%s has reconfirmed its role as a %s node: the proof of its role had been removed from the member list", m.Name, d.local.n.Config.Role)
 		default:
-			d.local.Event(api.EventUpgrade, m.Name, api.ActorPgha, "pgha on %s is now version %s (was %s)",
+			d.local.n.Event(api.EventUpgrade, m.Name, api.ActorPgha, "pgha on %s is now version %s (was %s)",
 				m.Name, api.Version, old.Version)
 		}
 		return nil
@@ -113,7 +113,7 @@ func (d *LeaderDuties) UpdateOwnMember(ctx context.Context, store *cluster.Store
 func (d *LeaderDuties) reconcileMembership(ctx context.Context, srv *embedded.Server, store *cluster.Store, st embedded.Status) error {
 	now := time.Now()
 	joining := func(m cluster.Member) bool { return m.State == cluster.StateJoining }
-	if slices.ContainsFunc(d.local.World().Members, joining) { // otherwise skip the quorum read
+	if slices.ContainsFunc(d.local.n.World().Members, joining) { // otherwise skip the quorum read
 		if err := d.RemoveAbandonedJoins(ctx, srv, store, st, now); err != nil {
 			return err
 		}
@@ -122,7 +122,7 @@ func (d *LeaderDuties) reconcileMembership(ctx context.Context, srv *embedded.Se
 		Members: st.Members, Committed: st.Committed, Remote: map[string]bool{},
 		Expected: map[string]bool{}, NotStartedFor: map[uint64]time.Duration{}, Witnesses: map[string]bool{},
 	}
-	w := d.local.World()
+	w := d.local.n.World()
 	for _, m := range w.Members {
 		o.Expected[m.PeerURL()], o.Remote[m.PeerURL()] = true, w.Settings.IsRemote(m)
 		if m.Role == cluster.RoleWitness && !w.Settings.IsRemote(m) {
@@ -157,7 +157,7 @@ func (d *LeaderDuties) reconcileMembership(ctx context.Context, srv *embedded.Se
 	if reason != d.lastReason {
 		d.lastReason = reason
 		if reason != "" {
-			d.local.Log.Info("membership", "decision", reason)
+			d.local.n.Log.Info("membership", "decision", reason)
 		}
 	}
 	for _, id := range act.Promote {
@@ -166,7 +166,7 @@ func (d *LeaderDuties) reconcileMembership(ctx context.Context, srv *embedded.Se
 		}
 	}
 	if act.Remove != 0 {
-		d.local.Log.Warn("removing an etcd member", "id", fmt.Sprintf("%x", act.Remove), "why", reason)
+		d.local.n.Log.Warn("removing an etcd member", "id", fmt.Sprintf("%x", act.Remove), "why", reason)
 		return srv.Remove(ctx, act.Remove)
 	}
 	return nil
@@ -175,7 +175,7 @@ func (d *LeaderDuties) reconcileMembership(ctx context.Context, srv *embedded.Se
 // memberProgress returns the members that answered recently and their applied indexes.
 func (d *LeaderDuties) memberProgress(st embedded.Status) (reachable map[uint64]bool, applied map[uint64]uint64) {
 	reachable, applied = map[uint64]bool{st.MemberID: true}, map[uint64]uint64{st.MemberID: st.Applied}
-	for _, r := range d.local.Peers.RecentReports() {
+	for _, r := range d.local.n.Peers.RecentReports() {
 		if r.Etcd.MemberID != 0 {
 			reachable[r.Etcd.MemberID], applied[r.Etcd.MemberID] = true, r.Etcd.Applied
 		}
@@ -189,8 +189,8 @@ func (d *LeaderDuties) promoteLearner(ctx context.Context, srv *embedded.Server,
 	for {
 		err := srv.Promote(ctx, id)
 		if err == nil {
-			d.local.Event(api.EventMembership, d.memberName(st, id), api.ActorPgha, "its etcd member is now a voter")
-			d.local.Wake()
+			d.local.n.Event(api.EventMembership, d.memberName(st, id), api.ActorPgha, "its etcd member is now a voter")
+			d.local.n.Wake()
 			return nil
 		}
 		if !poll.Sleep(ctx, 50*time.Millisecond) {
@@ -210,7 +210,7 @@ func (d *LeaderDuties) memberName(st embedded.Status, id uint64) string {
 // findNode returns the member list entry of an etcd member.
 func (d *LeaderDuties) findNode(st embedded.Status, id uint64) (cluster.Member, bool) {
 	for _, e := range st.Members {
-		for _, m := range d.local.World().Members {
+		for _, m := range d.local.n.World().Members {
 			if e.ID == id && m.PeerURL() == e.PeerURL {
 				return m, true
 			}
@@ -224,7 +224,7 @@ func (d *LeaderDuties) findNode(st embedded.Status, id uint64) (cluster.Member, 
 func (d *LeaderDuties) RemoveAbandonedJoins(
 	ctx context.Context, srv *embedded.Server, store *cluster.Store, st embedded.Status, now time.Time,
 ) error {
-	if d.local.Clock().Suspect() { // a join that has just begun would seem abandoned
+	if d.local.n.Clock().Suspect() { // a join that has just begun would seem abandoned
 		return nil
 	}
 	abandoned, err := store.AbandonedJoins(ctx, now)
@@ -254,7 +254,7 @@ func (d *LeaderDuties) RemoveAbandonedJoins(
 		case err != nil:
 			return err
 		default:
-			d.local.Event(api.EventMembership, m.Name, api.ActorPgha, "its join was abandoned at %s; the name is free again",
+			d.local.n.Event(api.EventMembership, m.Name, api.ActorPgha, "its join was abandoned at %s; the name is free again",
 				m.JoinedAt.Format(time.DateTime))
 		}
 	}
@@ -265,7 +265,7 @@ func (d *LeaderDuties) RemoveAbandonedJoins(
 // cost an election.
 func (d *LeaderDuties) PlaceLeader(ctx context.Context, srv *embedded.Server, st embedded.Status) error {
 	damaged := d.local.DistrustReason() != ""
-	w := d.local.World()
+	w := d.local.n.World()
 	if (!w.ViewFresh || w.View.Leader == "") && !damaged {
 		return nil
 	}
@@ -281,7 +281,7 @@ func (d *LeaderDuties) PlaceLeader(ctx context.Context, srv *embedded.Server, st
 	}
 	return d.local.deps.UnlessEvicting(func() error {
 		d.lastMove = time.Now()
-		d.local.Log.Info("transferring etcd leadership", "to", fmt.Sprintf("%x", target), "why", reason)
+		d.local.n.Log.Info("transferring etcd leadership", "to", fmt.Sprintf("%x", target), "why", reason)
 		return srv.MoveLeader(ctx, target)
 	})
 }
@@ -293,7 +293,7 @@ func (d *LeaderDuties) isFollowing(ctx context.Context, st embedded.Status, id u
 	if !ok {
 		return false
 	}
-	etcd := d.local.Peers.FetchReports(ctx, []cluster.Member{m})[m.Name].Etcd
+	etcd := d.local.n.Peers.FetchReports(ctx, []cluster.Member{m})[m.Name].Etcd
 	return etcd.MemberID == id && etcd.HasLeader
 }
 
@@ -304,7 +304,7 @@ const etcdCatchUpTimeout = 10 * time.Second
 // right after a start: see isFollowing.
 func (l *Local) serveAlive(w http.ResponseWriter, _ *http.Request) {
 	var err error
-	if l.World().ViewReadAt.IsZero() && time.Since(l.deps.Started) < etcdCatchUpTimeout {
+	if l.n.World().ViewReadAt.IsZero() && time.Since(l.deps.Started) < etcdCatchUpTimeout {
 		err = errors.New("pgha has just started on this node")
 	}
 	api.Reply(w, api.AliveAnswer{At: time.Now()}, err)
@@ -319,9 +319,9 @@ func (d *LeaderDuties) reclaimEtcdSpace(ctx context.Context, srv *embedded.Serve
 	}
 	cleared, err := srv.Relieve(ctx, defrag)
 	for _, alarm := range cleared {
-		d.local.ResolvedEvent(d.local.Config.Name, "etcd accepts writes again: the alarm %s is cleared", alarm)
+		d.local.n.ResolvedEvent(d.local.n.Config.Name, "etcd accepts writes again: the alarm %s is cleared", alarm)
 	}
-	d.local.ProblemContext(ctx, api.CodeEtcdSpace, err)
+	d.local.n.ProblemContext(ctx, api.CodeEtcdSpace, err)
 }
 
 // avoidEtcdLeader keeps Raft leadership off the named node. An election during its pause would delay the write lease's renewal.

@@ -49,7 +49,7 @@ func (l *Local) Run(ctx context.Context) error {
 			l.followGeneration(ctx, *g)
 			continue
 		}
-		trust, err := l.PKI.TrustPEM()
+		trust, err := l.n.PKI.TrustPEM()
 		if err != nil {
 			return err
 		}
@@ -69,8 +69,8 @@ func (l *Local) Run(ctx context.Context) error {
 			case startFailed && lockedAttempts == maxLockedAttempts: // a stopped member may hold its locks briefly
 				return fmt.Errorf("%w while it started, and keeps its files locked until this process ends: %w", errEtcdFatal, err)
 			}
-			l.SetEtcdState(err.Error())
-			l.Problem(api.CodeEtcd, err)
+			l.n.SetEtcdState(err.Error())
+			l.n.Problem(api.CodeEtcd, err)
 			if errors.Is(err, embedded.ErrRemoved) {
 				l.deps.SelfFence.OnEtcdRemoved(ctx)
 			}
@@ -99,8 +99,8 @@ func (l *Local) Run(ctx context.Context) error {
 		if !l.deps.SelfFence.CanServe() || l.deps.SelfFence.Following() != nil {
 			continue // stopped deliberately
 		}
-		l.SetEtcdState(err.Error())
-		l.Problem(api.CodeEtcd, err)
+		l.n.SetEtcdState(err.Error())
+		l.n.Problem(api.CodeEtcd, err)
 		if errors.Is(err, embedded.ErrRemoved) {
 			// Retrying cannot help: stay up and report the removal in status.
 			l.deps.SelfFence.OnEtcdRemoved(ctx)
@@ -119,11 +119,11 @@ var errEtcdFatal = errors.New("etcd met a fatal error")
 // Publish publishes the running member to all components; nil means none runs.
 func (l *Local) Publish(srv *embedded.Server) {
 	if srv != nil { // first, so that a visible member always has its store
-		l.SetEtcd(srv.Client(), l.NewStore(srv.Client()))
+		l.n.SetEtcd(srv.Client(), l.n.NewStore(srv.Client()))
 	}
 	l.server.Store(srv)
 	if srv == nil {
-		l.SetEtcd(nil, nil)
+		l.n.SetEtcd(nil, nil)
 	}
 }
 
@@ -168,8 +168,8 @@ func (l *Local) superviseEtcd(ctx context.Context, srv *embedded.Server, fatal <
 
 // waitEtcdReady waits for a leader, writes the cluster record on the bootstrap node's first start, and unblocks the rest of the node.
 func (l *Local) waitEtcdReady(ctx context.Context, srv *embedded.Server) error {
-	l.SetEtcdState("waiting for a majority")
-	l.SetWaitReason("waiting for etcd: " + l.DescribeQuorumWait())
+	l.n.SetEtcdState("waiting for a majority")
+	l.n.SetWaitReason("waiting for etcd: " + l.DescribeQuorumWait())
 	for {
 		waitCtx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		err := srv.WaitReady(waitCtx)
@@ -180,11 +180,11 @@ func (l *Local) waitEtcdReady(ctx context.Context, srv *embedded.Server) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		l.Problem(api.CodeEtcd, err)
-		l.Problem(api.CodeQuorumWait, errors.New(l.DescribeQuorumWait()))
+		l.n.Problem(api.CodeEtcd, err)
+		l.n.Problem(api.CodeQuorumWait, errors.New(l.DescribeQuorumWait()))
 	}
-	l.Problem(api.CodeQuorumWait, nil)
-	for l.State.IsBootstrapNode {
+	l.n.Problem(api.CodeQuorumWait, nil)
+	for l.n.State.IsBootstrapNode {
 		err := l.Bootstrap(ctx)
 		if ctx.Err() != nil {
 			return nil
@@ -195,50 +195,50 @@ func (l *Local) waitEtcdReady(ctx context.Context, srv *embedded.Server) error {
 		if errors.Is(err, cluster.ErrOtherCluster) {
 			return err
 		}
-		l.Problem(api.CodeEtcd, err)
+		l.n.Problem(api.CodeEtcd, err)
 		if !poll.Sleep(ctx, time.Second) {
 			return nil
 		}
 	}
-	l.Problem(api.CodeEtcd, nil)
-	l.SetEtcdState(node.EtcdRunning)
-	l.SetWaitReason("reading the cluster's state")
-	l.Wake()
+	l.n.Problem(api.CodeEtcd, nil)
+	l.n.SetEtcdState(node.EtcdRunning)
+	l.n.SetWaitReason("reading the cluster's state")
+	l.n.Wake()
 	l.deps.Keeper.WatchEtcd(ctx, srv.Client())
 	return l.watchKeys(ctx, srv)
 }
 
 // ServerConfig returns the member's configuration. The member sends its first fatal error to fatal.
 func (l *Local) ServerConfig(fatal chan<- error) embedded.Config {
-	bundle := l.PKI.BundlePath(l.Config.Role.Own())
+	bundle := l.n.PKI.BundlePath(l.n.Config.Role.Own())
 	c := embedded.Config{
-		Name: l.Config.Name, DataDir: l.Paths.Etcd(),
-		PeerURL:  peerURL(l.Config.Address, l.Config.Ports),
-		CertFile: bundle, KeyFile: bundle, CAFile: l.PKI.CAPath(),
-		Token: l.State.ClusterID, InitialCluster: maps.Clone(l.State.InitialCluster),
-		Bootstrap: l.State.IsBootstrapNode && !l.bootstrapped.Load(),
+		Name: l.n.Config.Name, DataDir: l.n.Paths.Etcd(),
+		PeerURL:  peerURL(l.n.Config.Address, l.n.Config.Ports),
+		CertFile: bundle, KeyFile: bundle, CAFile: l.n.PKI.CAPath(),
+		Token: l.n.State.ClusterID, InitialCluster: maps.Clone(l.n.State.InitialCluster),
+		Bootstrap: l.n.State.IsBootstrapNode && !l.bootstrapped.Load(),
 		Profile:   embedded.Profile{Heartbeat: config.EtcdHeartbeatInterval, Election: config.EtcdElectionTimeout},
-		FatalFile: l.Paths.EtcdFatal(),
+		FatalFile: l.n.Paths.EtcdFatal(),
 		OnFatal: func(err error) {
 			select {
 			case fatal <- err:
 			default:
 			}
 		},
-		Due: func(last time.Time) bool { return l.Pacer.IsDue(node.SocketScanInterval, last) },
+		Due: func(last time.Time) bool { return l.n.Pacer.IsDue(node.SocketScanInterval, last) },
 		Log: l.deps.Log,
 	}
-	c.PatroniPrefix = patroni.Prefix(l.Config.Cluster)
-	configureEtcdAuth(&c, pki.Identity{ClusterID: l.State.ClusterID, Node: l.Config.Name, Role: l.Config.Role.Own()})
+	c.PatroniPrefix = patroni.Prefix(l.n.Config.Cluster)
+	configureEtcdAuth(&c, pki.Identity{ClusterID: l.n.State.ClusterID, Node: l.n.Config.Name, Role: l.n.Config.Role.Own()})
 	if l.bootstrapped.Load() { // peers to contact if this member's data is lost
-		for _, m := range l.World().Members {
+		for _, m := range l.n.World().Members {
 			c.InitialCluster[m.Name] = m.PeerURL()
 		}
 	}
 	if peer := l.deps.SelfFence.JoinPeer(); peer != "" {
-		c.InitialCluster = map[string]string{l.Config.Name: c.PeerURL, "new-generation": peer}
+		c.InitialCluster = map[string]string{l.n.Config.Name: c.PeerURL, "new-generation": peer}
 	}
-	if l.Config.Role == cluster.RoleData {
+	if l.n.Config.Role == cluster.RoleData {
 		c.ClientURL = "https://" + l.ClientAddr()
 	}
 	return c
@@ -250,8 +250,8 @@ func (l *Local) watchKeys(ctx context.Context, srv *embedded.Server) error {
 		for ctx.Err() == nil {
 			watchCtx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 			c := srv.Client()
-			clusterEvents := c.Watch(watchCtx, cluster.NewStore(c, l.State.ClusterID).Prefix(), clientv3.WithPrefix())
-			patroniEvents := c.Watch(watchCtx, patroni.Prefix(l.Config.Cluster), clientv3.WithPrefix())
+			clusterEvents := c.Watch(watchCtx, cluster.NewStore(c, l.n.State.ClusterID).Prefix(), clientv3.WithPrefix())
+			patroniEvents := c.Watch(watchCtx, patroni.Prefix(l.n.Config.Cluster), clientv3.WithPrefix())
 			for open := true; open; {
 				var r clientv3.WatchResponse
 				select {
@@ -259,7 +259,7 @@ func (l *Local) watchKeys(ctx context.Context, srv *embedded.Server) error {
 				case r, open = <-patroniEvents:
 				}
 				open = open && r.Err() == nil
-				l.Wake()
+				l.n.Wake()
 			}
 			cancel()
 			poll.Sleep(ctx, 500*time.Millisecond) // a lost watch costs one poll, no more
@@ -270,7 +270,7 @@ func (l *Local) watchKeys(ctx context.Context, srv *embedded.Server) error {
 
 // DescribeQuorumWait names the members that etcd may be waiting for.
 func (l *Local) DescribeQuorumWait() string {
-	w := l.World()
+	w := l.n.World()
 	if len(w.Members) <= 1 {
 		return "starting this member"
 	}
@@ -286,7 +286,7 @@ func (l *Local) DescribeQuorumWait() string {
 
 // ClientAddr returns etcd's only client address. It is on loopback because only the local Patroni needs it (docs/architecture.md).
 func (l *Local) ClientAddr() string {
-	return hostPort(netip.AddrFrom4([4]byte{127, 0, 0, 1}), l.Config.Ports.EtcdClient)
+	return hostPort(netip.AddrFrom4([4]byte{127, 0, 0, 1}), l.n.Config.Ports.EtcdClient)
 }
 
 func peerURL(a netip.Addr, p cluster.Ports) string { return "https://" + hostPort(a, p.EtcdPeer) }
@@ -295,9 +295,9 @@ func hostPort(a netip.Addr, port uint16) string { return netip.AddrPortFrom(a, p
 
 // followGeneration makes one attempt to join g, while the local etcd member is stopped.
 func (l *Local) followGeneration(ctx context.Context, g selffence.Generation) {
-	l.SetEtcdState("joining a new generation")
+	l.n.SetEtcdState("joining a new generation")
 	if err := l.deps.Follow(ctx, g); err != nil {
-		l.SetEtcdState(err.Error())
+		l.n.SetEtcdState(err.Error())
 		l.waitBeforeEtcdRetry(ctx, time.Second)
 	}
 }

@@ -10,12 +10,12 @@ import (
 )
 
 func TestDescribeQuorumWait(t *testing.T) {
-	n := newBareLocal()
-	if got := n.DescribeQuorumWait(); got != "starting this member" {
+	l := newBareLocal()
+	if got := l.DescribeQuorumWait(); got != "starting this member" {
 		t.Errorf("nothing is known: %s", got)
 	}
-	n.SetWorld(node.World{Members: []cluster.Member{{Name: "n1"}, {Name: "n2"}, {Name: "w"}}})
-	if got := n.DescribeQuorumWait(); got != "a quorum of its voters must be up (n1, n2, w)" {
+	l.n.SetWorld(node.World{Members: []cluster.Member{{Name: "n1"}, {Name: "n2"}, {Name: "w"}}})
+	if got := l.DescribeQuorumWait(); got != "a quorum of its voters must be up (n1, n2, w)" {
 		t.Errorf("of three: %s", got)
 	}
 }

@@ -28,10 +28,10 @@ const (
 // TrustMismatch returns why etcd does not yet trust the CAs in ca.crt, or "". etcd reads them only at startup.
 func (l *Local) TrustMismatch() string {
 	loaded := l.trust.Load()
-	if file, err := os.ReadFile(l.PKI.CAPath()); err == nil && loaded != nil && bytes.Equal(file, *loaded) {
+	if file, err := os.ReadFile(l.n.PKI.CAPath()); err == nil && loaded != nil && bytes.Equal(file, *loaded) {
 		return "" // the usual case needs no parsing
 	}
-	trust, err := l.PKI.TrustPEM()
+	trust, err := l.n.PKI.TrustPEM()
 	switch {
 	case loaded == nil || err != nil:
 		return "its etcd is starting"
@@ -55,13 +55,13 @@ func (l *Local) checkTrust(ctx context.Context) error {
 	}
 	var reason string
 	var err error
-	if l.TrustMismatch() != "" && l.World().CA != nil {
+	if l.TrustMismatch() != "" && l.n.World().CA != nil {
 		reason, err = l.tryRestartEtcd(ctx, srv)
 	}
 	l.mu.Lock()
 	l.restartBlocker = reason
 	l.mu.Unlock()
-	l.ProblemContext(ctx, api.CodeEtcdRestart, err)
+	l.n.ProblemContext(ctx, api.CodeEtcdRestart, err)
 	return nil
 }
 
@@ -92,18 +92,18 @@ func (l *Local) tryRestartEtcd(ctx context.Context, srv *embedded.Server) (strin
 		return "etcd has no leader", nil
 	}
 	c := srv.Client()
-	key := cluster.NewStore(c, l.State.ClusterID).Prefix() + keyEtcdRestartLock
+	key := cluster.NewStore(c, l.n.State.ClusterID).Prefix() + keyEtcdRestartLock
 	f := etcdRestartFacts{isVoter: !st.Learner}
 	lock, err := c.Get(callCtx, key)
 	if err != nil { // for example during an election
 		return "etcd does not answer: " + err.Error(), nil
 	}
-	if len(lock.Kvs) > 0 && string(lock.Kvs[0].Value) != l.Config.Name {
+	if len(lock.Kvs) > 0 && string(lock.Kvs[0].Value) != l.n.Config.Name {
 		f.lockHolder = string(lock.Kvs[0].Value)
 	}
 	healthy := map[uint64]bool{st.MemberID: true}
 	// Query the peers now: a cached answer may be from a node that has since gone down.
-	for _, r := range l.Peers.FetchReports(callCtx, l.World().Members) {
+	for _, r := range l.n.Peers.FetchReports(callCtx, l.n.World().Members) {
 		healthy[r.Etcd.MemberID] = r.Etcd.HasLeader
 	}
 	for _, m := range st.Members {
@@ -119,7 +119,7 @@ func (l *Local) tryRestartEtcd(ctx context.Context, srv *embedded.Server) (strin
 		return "etcd does not answer: " + err.Error(), nil
 	}
 	r, err := c.Txn(callCtx).If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).
-		Then(clientv3.OpPut(key, l.Config.Name, clientv3.WithLease(lease.ID))).Commit()
+		Then(clientv3.OpPut(key, l.n.Config.Name, clientv3.WithLease(lease.ID))).Commit()
 	if err != nil || !r.Succeeded {
 		revokeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
@@ -151,8 +151,8 @@ func (l *Local) restartEtcd(ctx context.Context, srv *embedded.Server, lease cli
 		if err := next.WaitReady(ctx); err != nil {
 			return fmt.Errorf("start etcd again: %w", err)
 		}
-		l.Log.Info("etcd has started again with the new CA certificates", "took", time.Since(start).Round(time.Millisecond))
-		l.Wake()
+		l.n.Log.Info("etcd has started again with the new CA certificates", "took", time.Since(start).Round(time.Millisecond))
+		l.n.Wake()
 		releaseRestartLock(ctx, next, lease)
 		return nil
 	}

@@ -37,7 +37,7 @@ const etcdViewTimeout = 3 * time.Second
 func (l *Local) etcdView(ctx context.Context) (v api.EtcdView, err error) {
 	srv := l.Server()
 	if srv == nil {
-		return v, l.NotReadyError()
+		return v, l.n.NotReadyError()
 	}
 	ctx, cancel := context.WithTimeout(ctx, etcdViewTimeout)
 	defer cancel()
@@ -46,7 +46,7 @@ func (l *Local) etcdView(ctx context.Context) (v api.EtcdView, err error) {
 		return v, err
 	}
 	v.Status = toAPIEtcdStatus(st)
-	c, err := l.Etcd()
+	c, err := l.n.Etcd()
 	if err != nil {
 		return v, err
 	}
@@ -65,7 +65,7 @@ func (l *Local) etcdView(ctx context.Context) (v api.EtcdView, err error) {
 			if kv.Lease != 0 {
 				k.Lease = fmt.Sprintf("%x", kv.Lease)
 			}
-			if isPublicEtcdKey(key, l.State.ClusterID, patroni.Prefix(l.Config.Cluster)) {
+			if isPublicEtcdKey(key, l.n.State.ClusterID, patroni.Prefix(l.n.Config.Cluster)) {
 				k.Value = string(kv.Value)
 			}
 			v.Keys = append(v.Keys, k)
@@ -108,7 +108,7 @@ func toAPIEtcdStatus(st embedded.Status) api.EtcdStatus {
 // report adds the member's state and its alarms to r.
 func (l *Local) report(ctx context.Context, r *api.Report) {
 	r.OutOfService = l.outOfService()
-	r.Etcd = api.EtcdReport{State: l.EtcdState()}
+	r.Etcd = api.EtcdReport{State: l.n.EtcdState()}
 	if st, err := l.MemberStatus(ctx); err == nil {
 		r.Etcd = api.EtcdReport{
 			State: r.Etcd.State, MemberID: st.MemberID, HasLeader: st.HasLeader, IsLeader: st.IsLeader, Learner: st.Learner,

@@ -38,12 +38,12 @@ type rotationProgress struct {
 
 // ReadRotationState reads the CA state and the members' confirmations into w. A data node also reads the server certificate.
 func (m *Manager) ReadRotationState(ctx context.Context, store *cluster.Reader, w *node.World) (err error) {
-	w.CA, _, err = store.CAState(ctx, m.EncryptionKey)
+	w.CA, _, err = store.CAState(ctx, m.n.EncryptionKey)
 	if err != nil {
 		return err
 	}
-	if m.EncryptionKey != nil {
-		cert, err := store.ServerCert(ctx, *m.EncryptionKey)
+	if m.n.EncryptionKey != nil {
+		cert, err := store.ServerCert(ctx, *m.n.EncryptionKey)
 		if err != nil {
 			return err
 		}
@@ -53,7 +53,7 @@ func (m *Manager) ReadRotationState(ctx context.Context, store *cluster.Reader, 
 	return err
 }
 
-func (m *Manager) caStepFile() string { return filepath.Join(m.Paths.PKI(), "ca.step") }
+func (m *Manager) caStepFile() string { return filepath.Join(m.n.Paths.PKI(), "ca.step") }
 
 // appliedCAStep returns the last CA rotation step that this node applied.
 func (m *Manager) appliedCAStep() (int64, error) {
@@ -85,26 +85,26 @@ func (m *Manager) ApplyCA(w node.World) error {
 		return fmt.Errorf("etcd holds CA rotation step %d, but this node already applied step %d and keeps its CAs: "+
 			"if etcd was restored from an old snapshot, rotate the CA again (pgha rotate ca)", w.CA.Step, last)
 	}
-	if m.EncryptionKey != nil {
+	if m.n.EncryptionKey != nil {
 		// Write the key before the certificate. A node that stops in between cannot sign, and resumes here.
-		if old, err := os.ReadFile(m.Paths.SealedCAKey()); err != nil || !bytes.Equal(old, w.CA.Keys[0]) {
-			if err := fsx.WriteFile(m.Paths.SealedCAKey(), w.CA.Keys[0], 0o600, fsx.KeepOwner, fsx.KeepOwner); err != nil {
+		if old, err := os.ReadFile(m.n.Paths.SealedCAKey()); err != nil || !bytes.Equal(old, w.CA.Keys[0]) {
+			if err := fsx.WriteFile(m.n.Paths.SealedCAKey(), w.CA.Keys[0], 0o600, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 				return fmt.Errorf("write CA key: %w", err)
 			}
 		}
 	}
 	trust := w.CA.TrustPEM()
-	if m.EncryptionKey == nil {
+	if m.n.EncryptionKey == nil {
 		// A data node reissues its own certificates in this same pass, but a witness needs a trusted certificate to request a new one.
 		if err := m.checkOwnCertsTrusted(w.CA); err != nil {
 			return err
 		}
 	}
-	if old, err := os.ReadFile(m.PKI.CAPath()); err != nil || !bytes.Equal(old, trust) {
-		if err := m.PKI.WriteCA(trust); err != nil {
+	if old, err := os.ReadFile(m.n.PKI.CAPath()); err != nil || !bytes.Equal(old, trust) {
+		if err := m.n.PKI.WriteCA(trust); err != nil {
 			return err
 		}
-		m.Log.Info("CA certificates replaced", "step", w.CA.Step, "phase", string(w.CA.Phase))
+		m.n.Log.Info("CA certificates replaced", "step", w.CA.Step, "phase", string(w.CA.Phase))
 	}
 	if err := m.writePostgresTrust(w.CA); err != nil {
 		return err
@@ -117,8 +117,8 @@ func (m *Manager) ApplyCA(w node.World) error {
 
 // checkOwnCertsTrusted rejects a state that distrusts this node's own certificates, with which it could never start again.
 func (m *Manager) checkOwnCertsTrusted(s *cluster.CAState) error {
-	for _, r := range m.Config.Role.Roles() {
-		b, err := m.PKI.Bundle(r)
+	for _, r := range m.n.Config.Role.Roles() {
+		b, err := m.n.PKI.Bundle(r)
 		if err != nil {
 			return fmt.Errorf("check certificate %s before the trusted CAs change: %w", r, err)
 		}
@@ -128,7 +128,7 @@ func (m *Manager) checkOwnCertsTrusted(s *cluster.CAState) error {
 			return fmt.Errorf("CA rotation step %d does not trust the CA %s, which signed this node's certificate %s, "+
 				"so this node keeps its CAs: if it can no longer connect to the others, "+
 				"run pgha member replace %s on a data node and follow the instructions",
-				s.Step, issuer, r, m.Config.Name)
+				s.Step, issuer, r, m.n.Config.Name)
 		}
 	}
 	return nil
@@ -137,26 +137,26 @@ func (m *Manager) checkOwnCertsTrusted(s *cluster.CAState) error {
 // ConfirmRotation records in etcd that every local component uses the current secrets and CAs. Until that is true, it sets the
 // wait reason.
 func (m *Manager) ConfirmRotation(ctx context.Context, w node.World) error {
-	want := w.Applied[m.Config.Name]
+	want := w.Applied[m.n.Config.Name]
 	if w.CA != nil {
 		want.CA = w.CA.Step
 	}
 	if w.Secrets != nil {
 		want.Secrets = w.Secrets.Generation
 	}
-	if w.ViewFresh && want != w.Applied[m.Config.Name] {
+	if w.ViewFresh && want != w.Applied[m.n.Config.Name] {
 		reason, err := m.applyPending(ctx, w)
 		m.setWaitReason(reason)
 		if err != nil || reason != "" {
 			return err
 		}
-		store, err := m.Store()
+		store, err := m.n.Store()
 		if err != nil {
 			return nil // the next pass retries
 		}
 		ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		defer cancel()
-		return store.PutRotationProgress(ctx, m.Config.Name, want)
+		return store.PutRotationProgress(ctx, m.n.Config.Name, want)
 	}
 	m.setWaitReason("")
 	return m.dropOldPasswords(ctx, w)
@@ -177,7 +177,7 @@ func (m *Manager) setWaitReason(reason string) {
 
 // applyPending runs the remaining local steps of a rotation. It returns why it must wait, or "" when done.
 func (m *Manager) applyPending(ctx context.Context, w node.World) (string, error) {
-	if w.CA != nil && w.Applied[m.Config.Name].CA != w.CA.Step {
+	if w.CA != nil && w.Applied[m.n.Config.Name].CA != w.CA.Step {
 		if last, err := m.appliedCAStep(); err != nil || last < w.CA.Step {
 			return "it has not applied the CA certificates (see its problems)", err
 		}
@@ -185,7 +185,7 @@ func (m *Manager) applyPending(ctx context.Context, w node.World) (string, error
 		if err != nil || len(due) > 0 {
 			return "its certificates are being reissued", err
 		}
-		if m.Config.Role == cluster.RoleData {
+		if m.n.Config.Role == cluster.RoleData {
 			if reason, err := m.reloadTrust(ctx, w); err != nil || reason != "" {
 				return reason, err
 			}
@@ -194,7 +194,7 @@ func (m *Manager) applyPending(ctx context.Context, w node.World) (string, error
 			return reason, nil
 		}
 	}
-	if w.Secrets != nil && w.Applied[m.Config.Name].Secrets != w.Secrets.Generation {
+	if w.Secrets != nil && w.Applied[m.n.Config.Name].Secrets != w.Secrets.Generation {
 		return m.checkPatroniPassword(ctx, w)
 	}
 	return "", nil
@@ -244,11 +244,12 @@ func (m *Manager) isPatroniCertCurrent(ctx context.Context) bool {
 	if m.deps.Programs.Patroni.Status().State != supervisor.Running {
 		return true // it reads the files when it starts
 	}
-	b, err := m.PKI.Bundle(pki.RolePatroni)
+	b, err := m.n.PKI.Bundle(pki.RolePatroni)
 	if err != nil {
 		return false
 	}
-	conn, err := m.Certs.DialTLS(node.PeerTimeout, nil)(ctx, "tcp", netip.AddrPortFrom(m.Config.Address, m.Config.Ports.Patroni).String())
+	addr := netip.AddrPortFrom(m.n.Config.Address, m.n.Config.Ports.Patroni)
+	conn, err := m.n.Certs.DialTLS(node.PeerTimeout, nil)(ctx, "tcp", addr.String())
 	if err != nil {
 		return false
 	}
@@ -264,8 +265,8 @@ func (m *Manager) checkPatroniPassword(ctx context.Context, w node.World) (strin
 	}
 	ctx, cancel := context.WithTimeout(ctx, node.PeerTimeout)
 	defer cancel()
-	url := "https://" + netip.AddrPortFrom(m.Config.Address, m.Config.Ports.Patroni).String()
-	err := patroni.NewClient(url, m.Certs.ClientConfig(nil), cluster.PatroniRESTUser, w.Secrets.PatroniREST).CheckPassword(ctx)
+	url := "https://" + netip.AddrPortFrom(m.n.Config.Address, m.n.Config.Ports.Patroni).String()
+	err := patroni.NewClient(url, m.n.Certs.ClientConfig(nil), cluster.PatroniRESTUser, w.Secrets.PatroniREST).CheckPassword(ctx)
 	var status *patroni.StatusError
 	switch {
 	case err == nil:
@@ -287,7 +288,7 @@ func (m *Manager) dropOldPasswords(ctx context.Context, w node.World) error {
 			return nil
 		}
 	}
-	store, err := m.Store()
+	store, err := m.n.Store()
 	if err != nil {
 		return nil
 	}
@@ -297,14 +298,14 @@ func (m *Manager) dropOldPasswords(ctx context.Context, w node.World) error {
 	if err != nil {
 		return err
 	}
-	s, err := cluster.DecryptSecrets(*m.EncryptionKey, m.State.ClusterID, old)
+	s, err := cluster.DecryptSecrets(*m.n.EncryptionKey, m.n.State.ClusterID, old)
 	if err != nil {
 		return err
 	}
 	if s.Generation != w.Secrets.Generation {
 		return nil // there is a newer rotation
 	}
-	next, err := cluster.EncryptSecrets(*m.EncryptionKey, m.State.ClusterID, s.WithoutFormer())
+	next, err := cluster.EncryptSecrets(*m.n.EncryptionKey, m.n.State.ClusterID, s.WithoutFormer())
 	if err != nil {
 		return err
 	}
@@ -313,7 +314,7 @@ func (m *Manager) dropOldPasswords(ctx context.Context, w node.World) error {
 		return nil // another node has done it
 	}
 	if err == nil {
-		m.Event(api.EventSecrets, "", api.ActorPgha, "every data node uses the new passwords; the old passwords are deleted")
+		m.n.Event(api.EventSecrets, "", api.ActorPgha, "every data node uses the new passwords; the old passwords are deleted")
 	}
 	return err
 }
@@ -322,13 +323,13 @@ func (m *Manager) dropOldPasswords(ctx context.Context, w node.World) error {
 func (m *Manager) unconfirmedMembers(
 	members []cluster.Member, confirmed map[string]cluster.RotationProgress, isCurrent func(cluster.RotationProgress) bool,
 ) (unreachable, waiting []string) {
-	recent := m.Peers.RecentReports()
+	recent := m.n.Peers.RecentReports()
 	for _, member := range members {
 		if isCurrent(confirmed[member.Name]) {
 			continue
 		}
 		r, reachable := recent[member.Name]
-		if member.Name == m.Config.Name {
+		if member.Name == m.n.Config.Name {
 			r.Unconfirmed, reachable = m.WaitReason(), true
 		}
 		switch {
@@ -370,7 +371,7 @@ func (m *Manager) waitForConfirmations(ctx context.Context, o *ops.Run, doneMsg 
 	blockers, since := "", time.Time{}
 	for {
 		unreachable, waiting := []string(nil), []string{"etcd"}
-		if store, err := m.Store(); err == nil {
+		if store, err := m.n.Store(); err == nil {
 			callCtx, cancel := context.WithTimeout(ctx, 3*time.Second)
 			nodes, _, err := store.Members(callCtx)
 			var confirmed map[string]cluster.RotationProgress

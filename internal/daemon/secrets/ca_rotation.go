@@ -137,7 +137,7 @@ func rotationCommand(req api.RotateCARequest) ops.CommandLine {
 
 // unfinishedRotation returns the wait for a step that is stored, and that the members apply by themselves.
 func (m *Manager) unfinishedRotation(step *int64) *ops.Unfinished {
-	state := m.World().CA
+	state := m.n.World().CA
 	if step == nil || state == nil || state.Step != *step {
 		return nil
 	}
@@ -152,7 +152,7 @@ func (m *Manager) awaitRotation(ctx context.Context, o *ops.Run, state *cluster.
 	o.ContinueWith(resumeCommand)
 	o.SaveResumePoint(state.Step)
 	o.IfAborted("%s; every node applies this step automatically, and %s resumes waiting", node.DescribeCA(state), resumeCommand)
-	m.Wake()
+	m.n.Wake()
 	doneMsg := map[cluster.CAPhase]string{
 		cluster.CATrust: "all services trust both CAs",
 		cluster.CASign:  "all services use certificates from the new CA",
@@ -197,7 +197,7 @@ func absentMembers(former, members []cluster.Member) (out []string) {
 func (m *Manager) AdvanceRotation(ctx context.Context, o *ops.Run, req api.RotateCARequest) (*cluster.CAState, error) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	store, err := m.Store()
+	store, err := m.n.Store()
 	if err != nil {
 		return nil, err
 	}
@@ -215,11 +215,11 @@ func (m *Manager) AdvanceRotation(ctx context.Context, o *ops.Run, req api.Rotat
 		return nil, err
 	}
 	next.By, next.At = o.Actor(), time.Now()
-	if err := store.PutCAState(ctx, *m.EncryptionKey, next, decision.rev); err != nil {
+	if err := store.PutCAState(ctx, *m.n.EncryptionKey, next, decision.rev); err != nil {
 		return nil, err
 	}
 	o.Report("%s", node.DescribeCA(&next))
-	m.Event(api.EventSecrets, "", o.Actor(), "the CA: %s", node.DescribeCA(&next))
+	m.n.Event(api.EventSecrets, "", o.Actor(), "the CA: %s", node.DescribeCA(&next))
 	if action == caSign || action == caRollBack {
 		return &next, m.revokeJoinTokens(ctx, o, store)
 	}
@@ -234,14 +234,14 @@ type caDecision struct {
 }
 
 func (m *Manager) evaluateRotation(ctx context.Context, store *cluster.Store, req api.RotateCARequest) (caDecision, error) {
-	if err := m.RequireClock(ctx); err != nil {
+	if err := m.n.RequireClock(ctx); err != nil {
 		return caDecision{}, err
 	}
 	last, err := m.appliedCAStep()
 	if err != nil {
 		return caDecision{}, err
 	}
-	state, rev, err := store.CAState(ctx, m.EncryptionKey)
+	state, rev, err := store.CAState(ctx, m.n.EncryptionKey)
 	// After etcd is restored from a snapshot, the nodes' files are authoritative.
 	etcdRolledBack := err == nil && last > 0 && (state == nil || state.Step < last)
 	if err == nil && (state == nil || etcdRolledBack) {
@@ -293,7 +293,7 @@ func (m *Manager) revokeJoinTokens(ctx context.Context, o *ops.Run, store *clust
 
 // localCAState builds the CA state from this node's files, for a cluster that still has its initial CA or whose state in etcd was lost.
 func (m *Manager) localCAState(step int64) (*cluster.CAState, error) {
-	trust, err := m.PKI.TrustPEM()
+	trust, err := m.n.PKI.TrustPEM()
 	if err != nil {
 		return nil, err
 	}
@@ -305,7 +305,7 @@ func (m *Manager) localCAState(step int64) (*cluster.CAState, error) {
 		return nil, &cluster.Error{Code: cluster.CodeConflict,
 			Message: "etcd was restored to a state before the current CA rotation: restore a later etcd snapshot (pgha snapshot list)"}
 	}
-	key, err := os.ReadFile(m.Paths.SealedCAKey())
+	key, err := os.ReadFile(m.n.Paths.SealedCAKey())
 	if err != nil {
 		return nil, fmt.Errorf("read CA key: %w", err)
 	}
@@ -321,7 +321,7 @@ func (m *Manager) nextCAState(s cluster.CAState, action caAction) (cluster.CASta
 	case caDrop:
 		return s.DropInactive()
 	}
-	ca, err := pki.NewCA(m.State.ClusterID, m.State.ClusterName, time.Now())
+	ca, err := pki.NewCA(m.n.State.ClusterID, m.n.State.ClusterName, time.Now())
 	if err != nil {
 		return s, err
 	}
@@ -329,7 +329,7 @@ func (m *Manager) nextCAState(s cluster.CAState, action caAction) (cluster.CASta
 	if err != nil {
 		return s, err
 	}
-	encrypted, err := cluster.EncryptCAKey(*m.EncryptionKey, m.State.ClusterID, key)
+	encrypted, err := cluster.EncryptCAKey(*m.n.EncryptionKey, m.n.State.ClusterID, key)
 	if err != nil {
 		return s, err
 	}

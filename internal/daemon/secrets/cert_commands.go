@@ -18,7 +18,7 @@ import (
 
 // TrustedCAs describes the CAs that this node trusts.
 func (m *Manager) TrustedCAs() []api.CAReport {
-	trust, err := m.PKI.TrustPEM()
+	trust, err := m.n.PKI.TrustPEM()
 	if err != nil {
 		return nil // the file's users report the error
 	}
@@ -39,11 +39,11 @@ func (m *Manager) certsHandler(w http.ResponseWriter, r *http.Request) {
 
 // fetchCertReports asks every member for its certificates.
 func (m *Manager) fetchCertReports(ctx context.Context) []api.CertsReport {
-	w := m.World()
-	reports := m.Peers.FetchReports(ctx, w.Members)
-	reports[m.Config.Name] = m.Report(ctx)
+	w := m.n.World()
+	reports := m.n.Peers.FetchReports(ctx, w.Members)
+	reports[m.n.Config.Name] = m.n.Report(ctx)
 	if len(w.Members) == 0 { // not read yet
-		w.Members = []cluster.Member{{Name: m.Config.Name}}
+		w.Members = []cluster.Member{{Name: m.n.Config.Name}}
 	}
 	var out []api.CertsReport
 	for _, member := range w.Members {
@@ -58,7 +58,7 @@ const pathCertificates = "/v1/certificates"
 
 // renewalTargets returns the members that req names, or all if it names none.
 func (m *Manager) renewalTargets(req api.RenewOrder) ([]cluster.Member, error) {
-	members := m.World().Members
+	members := m.n.World().Members
 	for _, name := range req.Nodes {
 		if known := node.MemberNames(members); !slices.Contains(known, name) {
 			return nil, &cluster.Error{Code: cluster.CodeNoMember,
@@ -73,11 +73,11 @@ func (m *Manager) renewalTargets(req api.RenewOrder) ([]cluster.Member, error) {
 
 // checkRenewable refuses a renewal that a wrong clock or an invalid certificate rules out, and names the remedy.
 func (m *Manager) checkRenewable(ctx context.Context, targets []cluster.Member) error {
-	if err := m.RequireClock(ctx); err != nil {
+	if err := m.n.RequireClock(ctx); err != nil {
 		return err
 	}
-	m.Peers.FetchReports(ctx, targets)
-	suspect, lockedOut, now := node.ClockConditions(m.Clocks()), m.LockedOut(), m.Now()
+	m.n.Peers.FetchReports(ctx, targets)
+	suspect, lockedOut, now := node.ClockConditions(m.n.Clocks()), m.n.LockedOut(), m.n.Now()
 	for _, member := range targets {
 		if own := suspect.On(member.Name); len(own) > 0 {
 			return cluster.Errorf(cluster.CodeClockSkew, "%s", own[0].String())
@@ -104,17 +104,17 @@ func (m *Manager) renewMemberCerts(ctx context.Context, _ *node.Node, o *ops.Run
 		o.IfAborted("the certificates of the nodes named above are renewed; the others are unchanged and still valid")
 		callCtx, cancel := context.WithTimeout(ctx, time.Minute)
 		var err error
-		if member.Name == m.Config.Name {
+		if member.Name == m.n.Config.Name {
 			err = m.renewAll(callCtx)
 		} else {
-			err = m.Peers.Call(callCtx, http.MethodPost, member.APIAddr(), pathCertificates, nil, nil)
+			err = m.n.Peers.Call(callCtx, http.MethodPost, member.APIAddr(), pathCertificates, nil, nil)
 		}
 		cancel()
 		var refusal *cluster.Error
 		switch {
 		case err == nil:
 			o.Report("%s: its certificates are renewed; open sessions stay connected", member.Name)
-			m.Event(api.EventSecrets, member.Name, o.Actor(), "the certificates of %s are renewed", member.Name)
+			m.n.Event(api.EventSecrets, member.Name, o.Actor(), "the certificates of %s are renewed", member.Name)
 		case errors.As(err, &refusal):
 			return nil, &cluster.Error{Code: refusal.Code,
 				Message: fmt.Sprintf("renew the certificates of %s: %s", member.Name, refusal.Message)}

@@ -33,13 +33,13 @@ func (m *Manager) Renew(ctx context.Context, w node.World) error {
 // behind, which peers could mistake for that of a replaced host.
 func (m *Manager) dueCertificates(w node.World, now time.Time) (map[pki.Role]string, error) {
 	specs := m.leafSpecs(w)
-	trust, err := m.PKI.TrustPEM()
+	trust, err := m.n.PKI.TrustPEM()
 	if err != nil {
 		return nil, err
 	}
 	due := map[pki.Role]string{}
 	for role, spec := range specs {
-		b, err := m.PKI.Bundle(role)
+		b, err := m.n.PKI.Bundle(role)
 		if role == pki.RolePooler && errors.Is(err, fs.ErrNotExist) {
 			err = nil // the pooler was just enabled
 		}
@@ -48,10 +48,10 @@ func (m *Manager) dueCertificates(w node.World, now time.Time) (map[pki.Role]str
 		}
 		if ok, reason := pki.NeedsRenewal(b, spec, trust, now); ok {
 			due[role] = reason
-		} else if self := w.Members[m.selfIndex(w)]; self.TokenID == m.State.TokenID &&
+		} else if self := w.Members[m.selfIndex(w)]; self.TokenID == m.n.State.TokenID &&
 			node.CanIssueAfterJoin(self, now) && node.IssuedBeforeJoin(b.Leaf, self) {
 			due[role] = "it is older than this node's membership: the clock was behind when it was made"
-		} else if b.Leaf.NotAfter.Sub(now) > pki.UsualLifetime(b.Leaf)+24*time.Hour && m.Clock().State == clocks.Confirmed {
+		} else if b.Leaf.NotAfter.Sub(now) > pki.UsualLifetime(b.Leaf)+24*time.Hour && m.n.Clock().State == clocks.Confirmed {
 			due[role] = "it is valid for too long: the clock was ahead when it was made"
 		}
 	}
@@ -64,12 +64,12 @@ func (m *Manager) leafSpecs(w node.World) map[pki.Role]pki.LeafSpec {
 	if i < 0 {
 		return nil
 	}
-	return cluster.LeafSpecs(m.State.Identity(), w.Members[i], w.Members, w.Settings)
+	return cluster.LeafSpecs(m.n.State.Identity(), w.Members[i], w.Members, w.Settings)
 }
 
 // selfIndex returns this node's index in the member list, or -1.
 func (m *Manager) selfIndex(w node.World) int {
-	return slices.IndexFunc(w.Members, func(member cluster.Member) bool { return member.Name == m.Config.Name })
+	return slices.IndexFunc(w.Members, func(member cluster.Member) bool { return member.Name == m.n.Config.Name })
 }
 
 // reissue creates a new key and certificate for each role in due.
@@ -91,11 +91,11 @@ func (m *Manager) reissue(ctx context.Context, w node.World, due map[pki.Role]st
 	var errs []error
 	for _, role := range slices.Sorted(maps.Keys(due)) {
 		b := pki.Bundle{KeyPEM: keys[role], CertPEM: signed[role], CAPEM: ca}
-		if err := m.PKI.WriteBundle(role, b); err != nil {
+		if err := m.n.PKI.WriteBundle(role, b); err != nil {
 			errs = append(errs, fmt.Errorf("write certificate %s: %w", role, err))
 			continue
 		}
-		m.Log.Info("certificate renewed", "role", role, "why", due[role])
+		m.n.Log.Info("certificate renewed", "role", role, "why", due[role])
 		if m.pendingReload == nil {
 			m.pendingReload = map[pki.Role]bool{}
 		}
@@ -123,7 +123,7 @@ func (m *Manager) reloadCerts(ctx context.Context) error {
 // sign signs the CSRs locally if this node has the CA key, or else through a data node. It returns the certificates and the CA
 // certificate.
 func (m *Manager) sign(ctx context.Context, w node.World, csrs map[pki.Role][]byte) (certs map[pki.Role][]byte, caPEM []byte, err error) {
-	if m.EncryptionKey == nil {
+	if m.n.EncryptionKey == nil {
 		return m.renewRemotely(ctx, w, csrs)
 	}
 	ca, err := m.CA()
@@ -132,14 +132,14 @@ func (m *Manager) sign(ctx context.Context, w node.World, csrs map[pki.Role][]by
 	}
 	specs := m.leafSpecs(w)
 	out := map[pki.Role][]byte{}
-	survey := m.Clocks() // one reading serves the verdict and the dates, in case the clock steps meanwhile
-	verdict := survey.Decide(m.Config.Name)
+	survey := m.n.Clocks() // one reading serves the verdict and the dates, in case the clock steps meanwhile
+	verdict := survey.Decide(m.n.Config.Name)
 	for role, csr := range csrs {
 		spec, wanted := specs[role]
-		if old, err := m.PKI.Bundle(role); err == nil && wanted && verdict.State != clocks.Confirmed {
+		if old, err := m.n.PKI.Bundle(role); err == nil && wanted && verdict.State != clocks.Confirmed {
 			spec.Include = inheritedValidity(old.Leaf, w.Members[m.selfIndex(w)])
 		}
-		out[role], err = ca.Sign(csr, spec, verdict.Correct(survey.Times[m.Config.Name]))
+		out[role], err = ca.Sign(csr, spec, verdict.Correct(survey.Times[m.n.Config.Name]))
 		if err != nil {
 			return nil, nil, fmt.Errorf("sign certificate %s: %w", role, err)
 		}
@@ -149,18 +149,18 @@ func (m *Manager) sign(ctx context.Context, w node.World, csrs map[pki.Role][]by
 
 // CA loads the signing CA, whose key is stored encrypted on data nodes.
 func (m *Manager) CA() (*pki.CA, error) {
-	if m.EncryptionKey == nil {
+	if m.n.EncryptionKey == nil {
 		return nil, errors.New("a witness holds no CA key: ask a data node")
 	}
-	cert, err := m.PKI.CACert()
+	cert, err := m.n.PKI.CACert()
 	if err != nil {
 		return nil, err
 	}
-	encrypted, err := os.ReadFile(m.Paths.SealedCAKey())
+	encrypted, err := os.ReadFile(m.n.Paths.SealedCAKey())
 	if err != nil {
 		return nil, fmt.Errorf("read CA key: %w", err)
 	}
-	key, err := cluster.DecryptCAKey(*m.EncryptionKey, m.State.ClusterID, encrypted)
+	key, err := cluster.DecryptCAKey(*m.n.EncryptionKey, m.n.State.ClusterID, encrypted)
 	if err != nil {
 		return nil, fmt.Errorf("open CA key: %w", err)
 	}
@@ -171,7 +171,7 @@ func (m *Manager) CA() (*pki.CA, error) {
 func (m *Manager) renewRemotely(
 	ctx context.Context, w node.World, csrs map[pki.Role][]byte,
 ) (certs map[pki.Role][]byte, caPEM []byte, err error) {
-	localCA, err := m.PKI.CACert()
+	localCA, err := m.n.PKI.CACert()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -182,7 +182,7 @@ func (m *Manager) renewRemotely(
 		}
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		var resp cluster.RenewResponse
-		err := m.Peers.Call(ctx, http.MethodPost, member.APIAddr(), "/v1/renew", cluster.RenewRequest{CSRs: csrs}, &resp)
+		err := m.n.Peers.Call(ctx, http.MethodPost, member.APIAddr(), "/v1/renew", cluster.RenewRequest{CSRs: csrs}, &resp)
 		cancel()
 		if err == nil && !bytes.Equal(resp.CAPEM, localCA) {
 			err = errors.New("it signs with an unexpected CA: a rotation is in progress") // retried later
@@ -201,16 +201,16 @@ func (m *Manager) renewHandler(w http.ResponseWriter, r *http.Request) {
 
 // renewAll replaces every certificate of this node immediately.
 func (m *Manager) renewAll(ctx context.Context) error {
-	if err := m.RequireClock(ctx); err != nil {
+	if err := m.n.RequireClock(ctx); err != nil {
 		return err
 	}
-	w := m.World()
+	w := m.n.World()
 	due := map[pki.Role]string{}
 	for role := range m.leafSpecs(w) {
 		due[role] = "asked for"
 	}
 	if len(due) == 0 {
-		return m.NotReadyError()
+		return m.n.NotReadyError()
 	}
 	return errors.Join(m.reissue(ctx, w, due), m.reloadCerts(ctx))
 }

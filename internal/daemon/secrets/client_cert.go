@@ -50,11 +50,11 @@ func checkClientCert(req api.ClientCertRequest, members []cluster.Member) error 
 
 // checkClientRole refuses all but ordinary login roles.
 func (m *Manager) checkClientRole(ctx context.Context, user string) error {
-	primary, err := m.Primary(ctx)
+	primary, err := m.n.Primary(ctx)
 	if err != nil {
 		return err
 	}
-	conn, err := m.ConnectPostgres(ctx, primary, "postgres")
+	conn, err := m.n.ConnectPostgres(ctx, primary, "postgres")
 	if err != nil {
 		return err
 	}
@@ -74,10 +74,10 @@ func (m *Manager) checkClientRole(ctx context.Context, user string) error {
 }
 
 func (m *Manager) planClientCert(ctx context.Context, _ *node.Node, req api.ClientCertRequest) (api.Plan, error) {
-	if err := checkClientCert(req, m.World().Members); err != nil {
+	if err := checkClientCert(req, m.n.World().Members); err != nil {
 		return api.Plan{}, err
 	}
-	if err := m.RequireClock(ctx); err != nil {
+	if err := m.n.RequireClock(ctx); err != nil {
 		return api.Plan{}, err
 	}
 	step := fmt.Sprintf("Sign a certificate for user %q, valid for up to %d days.", req.User, req.Days)
@@ -85,7 +85,7 @@ func (m *Manager) planClientCert(ctx context.Context, _ *node.Node, req api.Clie
 }
 
 func (m *Manager) issueClientCert(ctx context.Context, _ *node.Node, o *ops.Run, req api.ClientCertRequest) (api.ClientCert, error) {
-	if _, err := m.planClientCert(ctx, m.Node, req); err != nil {
+	if _, err := m.planClientCert(ctx, m.n, req); err != nil {
 		return api.ClientCert{}, err
 	}
 	key, err := x509.ParsePKCS1PublicKey(req.PublicKey)
@@ -104,11 +104,12 @@ func (m *Manager) issueClientCert(ctx context.Context, _ *node.Node, o *ops.Run,
 	if err != nil {
 		return api.ClientCert{}, err
 	}
-	m.Event(api.EventSecrets, "", o.Actor(), "user %q got a client certificate that expires on %s", req.User, expiry.Format(time.DateOnly))
+	m.n.Event(api.EventSecrets, "", o.Actor(), "user %q got a client certificate that expires on %s",
+		req.User, expiry.Format(time.DateOnly))
 	if err := m.recordClientCert(ctx, req.User, validity{Issued: time.Now().UTC(), NotAfter: expiry}); err != nil {
 		o.Report("warning: pgha cannot remind you of this certificate's expiry: %v", err)
 	}
-	w := m.World()
+	w := m.n.World()
 	if w.Settings.Pooler != "" {
 		o.Report("the pooler is on and accepts no client certificates: connect to direct_port, see pgha help pooler")
 	}

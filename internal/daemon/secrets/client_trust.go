@@ -11,19 +11,19 @@ import (
 
 // writePostgresTrust keeps PostgreSQL's ssl_ca_file in step with ca.crt. state is nil until a rotation is read from etcd.
 func (m *Manager) writePostgresTrust(state *cluster.CAState) error {
-	if m.EncryptionKey == nil {
+	if m.n.EncryptionKey == nil {
 		return nil
 	}
-	trust, err := m.PKI.TrustPEM()
+	trust, err := m.n.PKI.TrustPEM()
 	if err != nil {
 		return err
 	}
-	path, text := m.PKI.PostgresTrustPath(), m.postgresTrust
+	path, text := m.n.PKI.PostgresTrustPath(), m.postgresTrust
 	head := append(trust, "# Client CAs\n"...)
 	if !bytes.HasPrefix(text, head) {
 		clients, err := m.clientCAs(state)
 		if err != nil {
-			m.Log.Debug("cannot derive the client CA", "err", err) // replication must work without the CA's key
+			m.n.Log.Debug("cannot derive the client CA", "err", err) // replication must work without the CA's key
 		}
 		text = append(head, pki.TrustFile(clients...)...)
 		if cas, _ := pki.SplitTrustFile(trust); len(clients) == len(cas) {
@@ -50,7 +50,7 @@ func (m *Manager) clientCAs(state *cluster.CAState) (certs [][]byte, err error) 
 	if err := add(m.CA()); err != nil || state == nil || len(state.Keys) < 2 {
 		return certs, err
 	}
-	key, err := cluster.DecryptCAKey(*m.EncryptionKey, m.State.ClusterID, state.Keys[1])
+	key, err := cluster.DecryptCAKey(*m.n.EncryptionKey, m.n.State.ClusterID, state.Keys[1])
 	if err == nil {
 		err = add(pki.LoadCA(state.Certs[1], key))
 	}

@@ -12,21 +12,21 @@ import (
 )
 
 func TestPostgresTrustFollowsRotation(t *testing.T) {
-	n := newTestManager(t)
+	m := newTestManager(t)
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	state, err := n.localCAState(0)
+	state, err := m.localCAState(0)
 	must(err)
-	first, err := n.clientCAs(nil)
+	first, err := m.clientCAs(nil)
 	must(err)
 	apply := func(s *cluster.CAState, certs int, trustsFirst bool) {
 		t.Helper()
-		must(n.ApplyCA(node.World{CA: s}))
-		text, err := os.ReadFile(n.PKI.PostgresTrustPath())
+		must(m.ApplyCA(node.World{CA: s}))
+		text, err := os.ReadFile(m.n.PKI.PostgresTrustPath())
 		must(err)
 		count := bytes.Count(text, []byte("-BEGIN"))
 		if !bytes.HasPrefix(text, state.TrustPEM()) || count != certs || bytes.Contains(text, first[0]) != trustsFirst {
@@ -35,13 +35,13 @@ func TestPostgresTrustFollowsRotation(t *testing.T) {
 	}
 	apply(nil, 2, true)
 	for _, action := range []caAction{caStart, caSign} {
-		*state, err = n.nextCAState(*state, action)
+		*state, err = m.nextCAState(*state, action)
 		must(err)
 		apply(state, 4, true)
-		n.postgresTrust = nil // a restarted daemon that cannot read etcd yet
+		m.postgresTrust = nil // a restarted daemon that cannot read etcd yet
 		apply(nil, 4, true)
 	}
-	*state, err = n.nextCAState(*state, caDrop)
+	*state, err = m.nextCAState(*state, caDrop)
 	must(err)
 	apply(state, 2, false)
 }

@@ -16,7 +16,7 @@ import (
 // rotatePasswords gives Patroni's API and the status page new passwords. The
 // roles that pgha uses in PostgreSQL have none (docs/architecture.md).
 func (m *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run, _ node.None) (api.RotatePasswordsResult, error) {
-	store, err := m.Store()
+	store, err := m.n.Store()
 	if err != nil {
 		return api.RotatePasswordsResult{}, err
 	}
@@ -28,7 +28,7 @@ func (m *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 		if err != nil {
 			return err
 		}
-		secrets, err := cluster.DecryptSecrets(*m.EncryptionKey, m.State.ClusterID, old)
+		secrets, err := cluster.DecryptSecrets(*m.n.EncryptionKey, m.n.State.ClusterID, old)
 		if err != nil {
 			return err
 		}
@@ -40,7 +40,7 @@ func (m *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 		if next, err = secrets.Rotate(); err != nil {
 			return err
 		}
-		encrypted, err := cluster.EncryptSecrets(*m.EncryptionKey, m.State.ClusterID, next)
+		encrypted, err := cluster.EncryptSecrets(*m.n.EncryptionKey, m.n.State.ClusterID, next)
 		if err != nil {
 			return err
 		}
@@ -52,8 +52,8 @@ func (m *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 	o.IfAborted("the new passwords are in force; the remaining nodes apply them automatically, " +
 		"and until then the old passwords are tried too")
 	o.Report("new passwords for Patroni's API and the status page are stored encrypted in etcd")
-	m.Event(api.EventSecrets, "", o.Actor(), "new passwords for Patroni's API and the status page (generation %d)", next.Generation)
-	m.Wake()
+	m.n.Event(api.EventSecrets, "", o.Actor(), "new passwords for Patroni's API and the status page (generation %d)", next.Generation)
+	m.n.Wake()
 	unreachable, err := m.waitForConfirmations(ctx, o, "Patroni and HAProxy use the new passwords",
 		func(member cluster.Member) bool { return member.Role == cluster.RoleData },
 		func(t cluster.RotationProgress) bool { return t.Secrets >= next.Generation }, true)

@@ -17,7 +17,7 @@ func (m *Manager) planPasswords(context.Context, *node.Node, node.None) (api.Pla
 }
 
 func (m *Manager) planCA(ctx context.Context, _ *node.Node, req api.RotateCARequest) (api.Plan, error) {
-	store, err := m.Store()
+	store, err := m.n.Store()
 	if err != nil {
 		return api.Plan{}, err
 	}

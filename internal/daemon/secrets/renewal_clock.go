@@ -18,25 +18,26 @@ const lastMoment = time.Hour
 
 // certificatesToRenew returns the due certificates, except those that a wrong or disputed clock must leave alone.
 func (m *Manager) certificatesToRenew(ctx context.Context, w node.World) (map[pki.Role]string, error) {
-	due, err := m.dueCertificates(w, m.Now())
+	due, err := m.dueCertificates(w, m.n.Now())
 	if err != nil || len(due) == 0 {
 		return nil, err
 	}
-	if m.Clock().State == clocks.Unconfirmed { // as after a start
-		m.CheckClock(ctx)
+	if m.n.Clock().State == clocks.Unconfirmed { // as after a start
+		m.n.CheckClock(ctx)
 	}
-	survey := m.Clocks()
-	if !survey.Decide(m.Config.Name).Suspect() {
-		return m.dueCertificates(w, survey.Times[m.Config.Name])
+	survey := m.n.Clocks()
+	if !survey.Decide(m.n.Config.Name).Suspect() {
+		return m.dueCertificates(w, survey.Times[m.n.Config.Name])
 	}
-	trust, err := m.PKI.TrustPEM()
+	trust, err := m.n.PKI.TrustPEM()
 	if err != nil {
 		return nil, err
 	}
 	specs := m.leafSpecs(w)
 	maps.DeleteFunc(due, func(role pki.Role, _ string) bool {
-		b, err := m.PKI.Bundle(role)
-		return err == nil && pki.Mismatch(b, specs[role], trust) == "" && decideKeep(pki.ValidityOf(b.Leaf), survey.Credible(m.Config.Name))
+		b, err := m.n.PKI.Bundle(role)
+		return err == nil && pki.Mismatch(b, specs[role], trust) == "" &&
+			decideKeep(pki.ValidityOf(b.Leaf), survey.Credible(m.n.Config.Name))
 	})
 	return due, nil
 }

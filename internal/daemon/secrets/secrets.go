@@ -31,7 +31,7 @@ type Deps struct {
 
 // Manager manages this node's certificates, CAs and passwords.
 type Manager struct {
-	*node.Node
+	n             *node.Node
 	deps          Deps
 	renewMu       sync.Mutex        // one renewal of certificates at a time
 	pendingReload map[pki.Role]bool // under renewMu: renewed, but not yet loaded by its process
@@ -46,5 +46,5 @@ type Manager struct {
 
 // New returns the Manager of a node.
 func New(n *node.Node, deps Deps) *Manager {
-	return &Manager{Node: n, deps: deps, clientCerts: ops.NewStoredState[clientCerts](n, keyClientCerts, "the client certificates")}
+	return &Manager{n: n, deps: deps, clientCerts: ops.NewStoredState[clientCerts](n, keyClientCerts, "the client certificates")}
 }

@@ -19,44 +19,44 @@ import (
 
 // TestApplyCA takes a node's files through a CA rotation, then replays an older state, as an attacker with write access to etcd could.
 func TestApplyCA(t *testing.T) {
-	n := newTestManager(t)
-	w := singleNodeWorld(n)
-	state, err := n.localCAState(0)
+	m := newTestManager(t)
+	w := singleNodeWorld(m)
+	state, err := m.localCAState(0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	old := state.Certs[0]
 	apply := func(s cluster.CAState) error {
 		w.CA = &s
-		return n.ApplyCA(w)
+		return m.ApplyCA(w)
 	}
 	step := func(action caAction, roles int) cluster.CAState {
 		t.Helper()
-		next, err := n.nextCAState(*state, action)
+		next, err := m.nextCAState(*state, action)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := apply(next); err != nil {
 			t.Fatal(err)
 		}
-		if trust, err := n.PKI.TrustPEM(); err != nil || string(trust) != string(next.TrustPEM()) {
+		if trust, err := m.n.PKI.TrustPEM(); err != nil || string(trust) != string(next.TrustPEM()) {
 			t.Errorf("phase %s: ca.crt holds %s (%v)", next.Phase, trust, err)
 		}
-		if _, err := n.CA(); err != nil {
+		if _, err := m.CA(); err != nil {
 			t.Errorf("phase %s: this node cannot sign: %v", next.Phase, err)
 		}
-		if due, err := n.dueCertificates(w, time.Now()); err != nil || len(due) != roles {
+		if due, err := m.dueCertificates(w, time.Now()); err != nil || len(due) != roles {
 			t.Errorf("phase %s: certificates to renew are %v (%v), want %d", next.Phase, due, err, roles)
 		}
-		due, err := n.dueCertificates(w, time.Now())
+		due, err := m.dueCertificates(w, time.Now())
 		if err == nil {
-			err = n.reissue(t.Context(), w, due)
+			err = m.reissue(t.Context(), w, due)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, r := range n.Config.Role.Roles() {
-			if err := n.PKI.Verify(n.State.ClusterID, n.Config.Name, r); err != nil {
+		for _, r := range m.n.Config.Role.Roles() {
+			if err := m.n.PKI.Verify(m.n.State.ClusterID, m.n.Config.Name, r); err != nil {
 				t.Errorf("phase %s: %v", next.Phase, err)
 			}
 		}
@@ -71,12 +71,12 @@ func TestApplyCA(t *testing.T) {
 	if err := apply(trusted); err == nil || !strings.Contains(err.Error(), "step 1") {
 		t.Errorf("an older state is followed: %v", err)
 	}
-	if trust, err := n.PKI.TrustPEM(); err != nil || string(trust) != string(last.TrustPEM()) ||
+	if trust, err := m.n.PKI.TrustPEM(); err != nil || string(trust) != string(last.TrustPEM()) ||
 		strings.Contains(string(trust), string(old)) {
 		t.Errorf("an older state has brought the former CA back: %v", err)
 	}
 	// The node's files still have the state that etcd lost.
-	local, err := n.localCAState(last.Step)
+	local, err := m.localCAState(last.Step)
 	if err != nil || local.Step != last.Step || string(local.TrustPEM()) != string(last.TrustPEM()) {
 		t.Errorf("the node's own state is %+v, %v", local, err)
 	}
@@ -84,46 +84,46 @@ func TestApplyCA(t *testing.T) {
 
 // A witness cannot issue its own certificates, so it must keep trusting their CA, or it could never start again.
 func TestApplyCAOnWitness(t *testing.T) {
-	n := newTestManager(t)
-	w := singleNodeWorld(n)
-	local, err := n.localCAState(0)
+	m := newTestManager(t)
+	w := singleNodeWorld(m)
+	local, err := m.localCAState(0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	started, err := n.nextCAState(*local, caStart)
+	started, err := m.nextCAState(*local, caStart)
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.EncryptionKey = nil
-	signing, err := n.nextCAState(started, caSign)
+	m.n.EncryptionKey = nil
+	signing, err := m.nextCAState(started, caSign)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, s := range []cluster.CAState{started, signing} {
 		w.CA = &s
-		if err := n.ApplyCA(w); err != nil {
+		if err := m.ApplyCA(w); err != nil {
 			t.Fatalf("phase %s: %v", s.Phase, err)
 		}
 	}
-	dropped, err := n.nextCAState(signing, caDrop)
+	dropped, err := m.nextCAState(signing, caDrop)
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.CA = &dropped
-	if err := n.ApplyCA(w); err == nil || !strings.Contains(err.Error(), "pgha member replace "+n.Config.Name) {
+	if err := m.ApplyCA(w); err == nil || !strings.Contains(err.Error(), "pgha member replace "+m.n.Config.Name) {
 		t.Errorf("it trusts its own certificates no more, and says %v", err)
 	}
-	if trust, err := n.PKI.TrustPEM(); err != nil || string(trust) != string(signing.TrustPEM()) {
+	if trust, err := m.n.PKI.TrustPEM(); err != nil || string(trust) != string(signing.TrustPEM()) {
 		t.Errorf("ca.crt holds %s (%v)", trust, err)
 	}
-	if step, err := n.appliedCAStep(); err != nil || step != signing.Step {
+	if step, err := m.appliedCAStep(); err != nil || step != signing.Step {
 		t.Errorf("it has followed step %d (%v), want %d", step, err, signing.Step)
 	}
-	if reason, err := n.applyPending(t.Context(), w); err != nil || !strings.Contains(reason, "has not applied the CA certificates") {
+	if reason, err := m.applyPending(t.Context(), w); err != nil || !strings.Contains(reason, "has not applied the CA certificates") {
 		t.Errorf("it confirms what it has not taken: %q, %v", reason, err)
 	}
-	for _, r := range n.Config.Role.Roles() {
-		if err := n.PKI.Verify(n.State.ClusterID, n.Config.Name, r); err != nil {
+	for _, r := range m.n.Config.Role.Roles() {
+		if err := m.n.PKI.Verify(m.n.State.ClusterID, m.n.Config.Name, r); err != nil {
 			t.Errorf("it would not start again: %v", err)
 		}
 	}
@@ -136,8 +136,8 @@ func newTestManager(t *testing.T) *Manager {
 }
 
 // singleNodeWorld returns a World with only this node, at the address in its certificates.
-func singleNodeWorld(n *Manager) node.World {
-	self := cluster.Member{Name: n.Config.Name, Role: n.Config.Role, Addr: n.Config.Address, Ports: n.Config.Ports}
+func singleNodeWorld(m *Manager) node.World {
+	self := cluster.Member{Name: m.n.Config.Name, Role: m.n.Config.Role, Addr: m.n.Config.Address, Ports: m.n.Config.Ports}
 	return node.World{Members: []cluster.Member{self}, Settings: founder.Settings}
 }
 
@@ -190,21 +190,21 @@ func TestDueCertificates(t *testing.T) {
 }
 
 func TestRenew(t *testing.T) {
-	n := newTestManager(t)
-	n.SetWorld(singleNodeWorld(n))
+	m := newTestManager(t)
+	m.n.SetWorld(singleNodeWorld(m))
 	before := map[pki.Role][]byte{}
 	for _, r := range cluster.RoleData.Roles() {
-		b, err := n.PKI.Bundle(r)
+		b, err := m.n.PKI.Bundle(r)
 		if err != nil {
 			t.Fatal(err)
 		}
 		before[r] = b.Encode()
 	}
-	if err := n.renewAll(t.Context()); err != nil {
+	if err := m.renewAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	for r, old := range before {
-		b, err := n.PKI.Bundle(r)
+		b, err := m.n.PKI.Bundle(r)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -213,7 +213,7 @@ func TestRenew(t *testing.T) {
 		}
 	}
 	for r := range before {
-		if err := n.PKI.Verify(n.State.ClusterID, n.State.Node, r); err != nil {
+		if err := m.n.PKI.Verify(m.n.State.ClusterID, m.n.State.Node, r); err != nil {
 			t.Errorf("the new certificate %s: %v", r, err)
 		}
 	}
@@ -221,17 +221,17 @@ func TestRenew(t *testing.T) {
 
 // A node without the CA's key asks the data nodes, and says which did not sign.
 func TestRenewRemotely(t *testing.T) {
-	n := newTestManager(t)
-	n.EncryptionKey = nil
-	w := singleNodeWorld(n)
+	m := newTestManager(t)
+	m.n.EncryptionKey = nil
+	w := singleNodeWorld(m)
 	w.Members = append(w.Members, cluster.Member{Name: "w", Role: cluster.RoleWitness, Addr: netip.MustParseAddr("127.0.0.1")})
 	w.Members[0].Addr, w.Members[0].Ports.API = netip.MustParseAddr("127.0.0.1"), 1 // a closed port
-	err := n.reissue(t.Context(), w, map[pki.Role]string{pki.RoleNode: "asked for"})
+	err := m.reissue(t.Context(), w, map[pki.Role]string{pki.RoleNode: "asked for"})
 	if err == nil || !strings.Contains(err.Error(), "no data node signs") ||
 		!strings.Contains(err.Error(), "n1: ") || strings.Contains(err.Error(), "w: ") {
 		t.Errorf("error %v", err)
 	}
-	if _, err := n.CA(); err == nil {
+	if _, err := m.CA(); err == nil {
 		t.Error("a witness opened the CA's key")
 	}
 }

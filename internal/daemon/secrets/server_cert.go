@@ -24,8 +24,8 @@ var serverCertTask = node.Task[node.None, int64]{Name: "server-certificate", Tim
 
 // registerTasks registers the tasks that the operations run on other nodes.
 func (m *Manager) registerTasks() {
-	serverCertTask.Register(m.Node, func(context.Context, node.None) (int64, error) {
-		m.Wake()
+	serverCertTask.Register(m.n, func(context.Context, node.None) (int64, error) {
+		m.n.Wake()
 		return m.server.applied.Load(), nil
 	})
 }
@@ -39,11 +39,11 @@ type serverCertChange struct {
 }
 
 func (m *Manager) checkServerCert(ctx context.Context, req api.ServerCertRequest) (c serverCertChange, err error) {
-	c.store, err = m.Store()
+	c.store, err = m.n.Store()
 	if err != nil {
 		return c, err
 	}
-	c.from, err = c.store.ServerCert(ctx, *m.EncryptionKey)
+	c.from, err = c.store.ServerCert(ctx, *m.n.EncryptionKey)
 	if err != nil {
 		return c, err
 	}
@@ -53,8 +53,8 @@ func (m *Manager) checkServerCert(ctx context.Context, req api.ServerCertRequest
 			return c, cluster.Errorf(cluster.CodeConflict, "the server certificate was not installed: %s", err)
 		}
 	}
-	results := serverCertTask.RunOnAll(ctx, m.Node, node.None{})
-	for _, member := range m.World().Members {
+	results := serverCertTask.RunOnAll(ctx, m.n, node.None{})
+	for _, member := range m.n.World().Members {
 		var refusal *cluster.Error
 		switch result, asked := results[member.Name]; {
 		case !asked:
@@ -72,7 +72,7 @@ func (m *Manager) checkServerCert(ctx context.Context, req api.ServerCertRequest
 }
 
 func (m *Manager) parseServerCert(ctx context.Context, req api.ServerCertRequest, hosts []string) (c cluster.ServerCert, err error) {
-	chain, key, err := pki.ParseServerCert([]byte(req.PEM), m.Now())
+	chain, key, err := pki.ParseServerCert([]byte(req.PEM), m.n.Now())
 	if err != nil {
 		return c, err
 	}
@@ -100,7 +100,7 @@ func (m *Manager) verifyAsReplica(ctx context.Context, chain pki.Chain) error {
 	if err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(m.Paths.Run, "server-trust")
+	f, err := os.CreateTemp(m.n.Paths.Run, "server-trust")
 	if err != nil {
 		return err
 	}
@@ -149,10 +149,10 @@ func (m *Manager) changeServerCert(ctx context.Context, _ *node.Node, o *ops.Run
 	accept, present, stored := c.from, c.to, c.from
 	accept.Other, present.Other = c.to.Chain, c.from.Chain
 	for _, state := range []cluster.ServerCert{accept, present, c.to} {
-		if err := c.store.PutServerCert(ctx, *m.EncryptionKey, state, stored.Revision); err != nil {
+		if err := c.store.PutServerCert(ctx, *m.n.EncryptionKey, state, stored.Revision); err != nil {
 			return nil, err
 		}
-		if stored, err = c.store.ServerCert(ctx, *m.EncryptionKey); err != nil {
+		if stored, err = c.store.ServerCert(ctx, *m.n.EncryptionKey); err != nil {
 			return nil, err
 		}
 		if err := m.awaitServerCert(ctx, o, c.nodes, stored.Revision); err != nil {
@@ -166,7 +166,7 @@ func (m *Manager) changeServerCert(ctx context.Context, _ *node.Node, o *ops.Run
 	if req.Remove {
 		done = "the server certificate is removed"
 	}
-	m.Event(api.EventSecrets, "", o.Actor(), "%s", done)
+	m.n.Event(api.EventSecrets, "", o.Actor(), "%s", done)
 	o.Report("%s; pgha db url DATABASE prints the connection strings", done)
 	return append([]api.CertReport{}, m.ServerCertReports()...), nil
 }
@@ -174,7 +174,7 @@ func (m *Manager) changeServerCert(ctx context.Context, _ *node.Node, o *ops.Run
 func (m *Manager) awaitServerCert(ctx context.Context, o *ops.Run, nodes []cluster.Member, revision int64) error {
 	return poll.Report(ctx, o, 500*time.Millisecond, "apply the server certificate", func(ctx context.Context) (string, bool, error) {
 		for _, member := range nodes {
-			if applied, err := serverCertTask.RunOn(ctx, m.Node, member, node.None{}); err != nil || applied < revision {
+			if applied, err := serverCertTask.RunOn(ctx, m.n, member, node.None{}); err != nil || applied < revision {
 				return "for " + member.Name + " to apply the change", false, err
 			}
 		}

@@ -29,14 +29,14 @@ type serverCertState struct {
 // Shortly before the certificate expires, the node returns to pgha's certificate, even without a quorum, so that replication continues.
 // It does so only if all the credible times call for it.
 func (m *Manager) WriteServerCert(w node.World, credible ...time.Time) error {
-	path := m.PKI.BundlePath(pki.RoleServer)
+	path := m.n.PKI.BundlePath(pki.RoleServer)
 	old, _ := os.ReadFile(path) // an unreadable file is written again
 	bundle := old
 	if stored := m.server.stored.Load(); stored != nil {
 		bundle = slices.Concat(stored.Key, stored.Chain)
 		trust, err := m.serverTrust(w, stored.Chain, stored.Other)
 		if err == nil {
-			err = writeOrRemove(m.PKI.ServerTrustPath(), trust, 0o644, pki.Owner{UID: fsx.KeepOwner, GID: fsx.KeepOwner})
+			err = writeOrRemove(m.n.PKI.ServerTrustPath(), trust, 0o644, pki.Owner{UID: fsx.KeepOwner, GID: fsx.KeepOwner})
 		}
 		if err != nil {
 			return err
@@ -46,7 +46,7 @@ func (m *Manager) WriteServerCert(w node.World, credible ...time.Time) error {
 		bundle = nil
 	}
 	m.server.loaded = m.server.loaded && bytes.Equal(bundle, old)
-	return writeOrRemove(path, bundle, 0o600, m.PKI.Owners[pki.RolePostgres])
+	return writeOrRemove(path, bundle, 0o600, m.n.PKI.Owners[pki.RolePostgres])
 }
 
 func writeOrRemove(path string, text []byte, mode fs.FileMode, owner pki.Owner) error {
@@ -70,7 +70,7 @@ func (m *Manager) serverTrust(w node.World, texts ...[]byte) ([]byte, error) {
 	if len(chains) == 0 {
 		return nil, nil
 	}
-	trust, err := m.PKI.TrustPEM()
+	trust, err := m.n.PKI.TrustPEM()
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func (m *Manager) LoadServerCert(ctx context.Context, w node.World) error {
 		ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		defer cancel()
 		// A stopped PostgreSQL must not block a renewal. Later passes check it again.
-		if conn, err := m.ConnectLocalPostgres(ctx); err == nil {
+		if conn, err := m.n.ConnectLocalPostgres(ctx); err == nil {
 			defer func() { _ = conn.Close(ctx) }()
 			const reload = "SELECT CASE current_setting('ssl_cert_file') WHEN $1 THEN pg_reload_conf() ELSE false END"
 			if err := conn.QueryRow(ctx, reload, m.deps.Programs.PatroniConfig(w).PostgresBundle).Scan(&m.server.loaded); err != nil {

@@ -35,7 +35,7 @@ func (t *Telemetry) RecordChildRestarts() {
 		}
 		t.pids[st.Name] = st.PID
 		if old != 0 {
-			t.Event(api.EventRestart, t.Config.Name, api.ActorPgha, "%s was restarted as process %d, previously %d%s",
+			t.n.Event(api.EventRestart, t.n.Config.Name, api.ActorPgha, "%s was restarted as process %d, previously %d%s",
 				st.Name, st.PID, old, api.Paren(st.Reason))
 		}
 	}
@@ -43,9 +43,9 @@ func (t *Telemetry) RecordChildRestarts() {
 
 // RecordClusterChanges emits events about the replicas, the quorum and the peers. Its calls must not overlap.
 func (t *Telemetry) RecordClusterChanges(st embedded.Status) {
-	t.recorder.recordSyncChanges(t.Node, time.Now())
-	t.recorder.recordQuorumLoss(t.Node, st, time.Now())
-	t.recorder.recordPeerChanges(t.Node, t.World().Members, st.IsLeader, time.Now())
+	t.recorder.recordSyncChanges(t.n, time.Now())
+	t.recorder.recordQuorumLoss(t.n, st, time.Now())
+	t.recorder.recordPeerChanges(t.n, t.n.World().Members, st.IsLeader, time.Now())
 }
 
 // recordPeerChanges tracks which members are reachable. Only the leader emits events.

@@ -11,7 +11,9 @@ import (
 
 // Feature declares the endpoints and the sampling.
 func (t *Telemetry) Feature() ops.Feature {
-	status := func(w http.ResponseWriter, r *http.Request) { api.Reply(w, t.Status(r.Context()).WithFindings(), nil) }
+	status := func(w http.ResponseWriter, r *http.Request) {
+		api.Reply(w, t.n.Status(r.Context()).WithFindings(), nil)
+	}
 	report := func(w http.ResponseWriter, r *http.Request) { api.Reply(w, t.BuildReport(r.Context()), nil) }
 	return ops.Feature{
 		Endpoints: []node.Endpoint{

@@ -23,9 +23,9 @@ type healthCache struct {
 // ClusterStatus asks every member for its report. A node that is out of service gives only the cause and the next steps.
 func (t *Telemetry) ClusterStatus(ctx context.Context) api.Status {
 	if s := t.parts.SelfFence.OutOfService(); s != nil {
-		return health.AddNextSteps(ctx, t.Node, *s)
+		return health.AddNextSteps(ctx, t.n, *s)
 	}
-	return health.Status(ctx, t.Node)
+	return health.Status(ctx, t.n)
 }
 
 // RecentStatus evaluates the reports that the members exchange anyway. It returns false while this node is out of service.
@@ -34,9 +34,9 @@ func (t *Telemetry) RecentStatus(ctx context.Context) (api.Status, bool) {
 		return api.Status{}, false
 	}
 	self := t.cachedReport(ctx).Report
-	reports := t.Peers.RecentReports()
-	reports[t.Config.Name] = self
-	return health.Evaluate(ctx, t.Node, t.World(), reports).WithFindings(), true
+	reports := t.n.Peers.RecentReports()
+	reports[t.n.Config.Name] = self
+	return health.Evaluate(ctx, t.n, t.n.World(), reports).WithFindings(), true
 }
 
 func (t *Telemetry) isHealthy(ctx context.Context) bool {

@@ -76,16 +76,16 @@ func (t *Telemetry) takeSample(ctx context.Context, last postgres.Stats) (measur
 	p := t.parts.Watcher.Latest()
 	switch p.Kind {
 	case postgres.Primary:
-		s.Role, s.LagBytes = api.Primary, maxReplicaLag(p.Replicas, t.Peers.RecentReports())
+		s.Role, s.LagBytes = api.Primary, maxReplicaLag(p.Replicas, t.n.Peers.RecentReports())
 	case postgres.Recovery:
-		reports := t.Peers.RecentReports()
+		reports := t.n.Peers.RecentReports()
 		s.Role, s.LagBytes, s.primaryLSN = api.Replica, receiveLag(p.ReplayedLSN, reports), primaryLSN(reports)
 	default:
 		return s, postgres.Stats{} // PostgreSQL would not answer
 	}
 	stats, err := t.parts.Keeper.Stats.Stats(ctx)
 	if err != nil {
-		t.Log.Debug("no statistics for the history", "err", err)
+		t.n.Log.Debug("no statistics for the history", "err", err)
 		return s, postgres.Stats{}
 	}
 	s.Active, s.Commits = stats.Connections.Active, commitRate(last, stats)

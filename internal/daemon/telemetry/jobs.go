@@ -31,7 +31,7 @@ type jobWatch struct {
 func (t *Telemetry) watchJob() schedule.Job {
 	run := func(ctx context.Context) error {
 		report := sync.OnceValue(func() api.Report { return t.BuildReport(ctx) })
-		t.jobs.observe(t.parts.Scheduler.Stats(), func(fault api.Code) bool { return explainsJobFault(fault, t.World(), report()) })
+		t.jobs.observe(t.parts.Scheduler.Stats(), func(fault api.Code) bool { return explainsJobFault(fault, t.n.World(), report()) })
 		return nil
 	}
 	return schedule.Job{Name: "watch the jobs", Every: jobWatchInterval, WaitFirst: true, Run: run}

@@ -37,7 +37,7 @@ func (t *Telemetry) collectPostgresMetrics(ctx context.Context, a *metrics.Recor
 	}
 	setStatsMetrics(s, a)
 	if role == api.Primary {
-		setBackupMetrics(t.World().Backups.With(t.parts.Backups.ArchiveReport(true), time.Now()), t.parts.Backups.KeyExpiry(), a)
+		setBackupMetrics(t.n.World().Backups.With(t.parts.Backups.ArchiveReport(true), time.Now()), t.parts.Backups.KeyExpiry(), a)
 	}
 	if sizes := t.parts.Keeper.Sizes(); sizes != nil {
 		a.Set("pgha_postgres_wal_directory_bytes", float64(sizes.WAL))
@@ -60,12 +60,12 @@ func (t *Telemetry) collectReplication(p postgres.Probe, a *metrics.Recorder) {
 		for _, name := range []string{"pgha_postgres_lag_bytes", "pgha_postgres_replay_lag_bytes", "pgha_postgres_lag_seconds"} {
 			a.Set(name, 0)
 		}
-		for name, lag := range standbyLags(p.Replicas, t.World().Members) {
+		for name, lag := range standbyLags(p.Replicas, t.n.World().Members) {
 			a.Set("pgha_postgres_standby_lag_bytes", float64(lag), name)
 		}
 		return
 	}
-	if lag := receiveLag(p.ReceivedLSN, t.Peers.RecentReports()); lag >= 0 {
+	if lag := receiveLag(p.ReceivedLSN, t.n.Peers.RecentReports()); lag >= 0 {
 		a.Set("pgha_postgres_lag_bytes", float64(lag))
 	}
 	if p.ReplayedLSN > 0 {

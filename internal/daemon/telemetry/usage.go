@@ -17,7 +17,7 @@ func (t *Telemetry) sampleUsage(stats postgres.Stats) (u api.Usage) {
 	}
 	c := stats.Connections
 	u.Connections, u.MaxConnections = c.Active+c.Idle+c.IdleInTransaction+c.Other, stats.ConnectionsMax
-	u.DiskFree, u.DiskTotal, _ = host.DiskFree(t.Config.Postgres.DataDir) // 0 means unknown
+	u.DiskFree, u.DiskTotal, _ = host.DiskFree(t.n.Config.Postgres.DataDir) // 0 means unknown
 	if wal := t.parts.Watcher.Latest(); wal.DiskTotal > 0 && wal.DiskFree < u.DiskFree {
 		u.DiskFree, u.DiskTotal = wal.DiskFree, wal.DiskTotal
 	}

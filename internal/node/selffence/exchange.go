@@ -79,7 +79,7 @@ type sender struct {
 // answer handles the message of a member, of a former member, or of a node that has joined a later generation.
 func (m *Monitor) answer(from sender, in exchangeMessage) exchangeMessage {
 	out := m.messageFor(from.name) // before the caller's mark is recorded
-	if node.HasMember(m.World().Members, from.name) && !from.isReplaced {
+	if node.HasMember(m.n.World().Members, from.name) && !from.isReplaced {
 		m.processMessage(from.name, in)
 		return out
 	}
@@ -87,7 +87,7 @@ func (m *Monitor) answer(from sender, in exchangeMessage) exchangeMessage {
 		return exchangeMessage{} // version 0.5.0 would give way to a detached copy
 	}
 	// A witness cannot check the signature, but any data node could have made it.
-	proven := m.isSigned(in.Generation) && (m.EncryptionKey != nil || from.isDataNode)
+	proven := m.isSigned(in.Generation) && (m.n.EncryptionKey != nil || from.isDataNode)
 	if cluster.DecideStanding(m.Newest().Ref(), in.Generation.Ref(), proven) == cluster.StandingLater {
 		m.supersede(in.Generation)
 	}
@@ -113,7 +113,7 @@ func (m *Monitor) ObserveGeneration(g Generation) (stale bool) {
 // handleExchange also serves former members, which must learn that they were replaced.
 func (m *Monitor) handleExchange(w http.ResponseWriter, r *http.Request) {
 	var in exchangeMessage
-	id, err := m.Caller(r)
+	id, err := m.n.Caller(r)
 	if err == nil {
 		err = api.Read(w, r, &in)
 	}
@@ -121,13 +121,13 @@ func (m *Monitor) handleExchange(w http.ResponseWriter, r *http.Request) {
 		api.Reply(w, nil, err)
 		return
 	}
-	from := sender{name: id.Node, isDataNode: id.Role == pki.RoleNode, isReplaced: m.CheckNotReplaced(r, id.Node) != nil}
+	from := sender{name: id.Node, isDataNode: id.Role == pki.RoleNode, isReplaced: m.n.CheckNotReplaced(r, id.Node) != nil}
 	api.Reply(w, m.answer(from, in), nil)
 }
 
 // exchangeWith exchanges messages with m. It returns the newest generation that m knew, and whether m responded.
 func (m *Monitor) exchangeWith(ctx context.Context, member cluster.Member) (Generation, bool) {
-	ctx, cancel := context.WithTimeout(ctx, m.TimeoutFor(member.Name, node.PeerTimeout))
+	ctx, cancel := context.WithTimeout(ctx, m.n.TimeoutFor(member.Name, node.PeerTimeout))
 	defer cancel()
 	in := m.messageFor(member.Name)
 	var out exchangeMessage
@@ -165,7 +165,7 @@ func (m *Monitor) exchangeWithAll(ctx context.Context, peers []cluster.Member) (
 
 // formerMembers returns the members of earlier generations that have not rejoined.
 func (m *Monitor) formerMembers() []cluster.Member {
-	members := m.World().Members
+	members := m.n.World().Members
 	return slices.DeleteFunc(slices.Clone(m.Generation().Former), func(f cluster.Member) bool {
 		return slices.ContainsFunc(members, func(member cluster.Member) bool { return member.Name == f.Name || member.Addr == f.Addr })
 	})
@@ -183,7 +183,7 @@ func (m *Monitor) FormerAddrs() []netip.Addr {
 // CanStartEtcd contacts the other members before this node participates, and returns false if the node is fenced. If no peer
 // responds, startup proceeds: an isolated node can do no harm and finds out later.
 func (m *Monitor) CanStartEtcd(ctx context.Context) bool {
-	others := m.OtherMembers()
+	others := m.n.OtherMembers()
 	silent := m.exchangeWithAll(ctx, others)
 	if len(silent) == len(others) && ctx.Err() == nil {
 		silent = m.exchangeWithAll(ctx, others)
@@ -192,18 +192,18 @@ func (m *Monitor) CanStartEtcd(ctx context.Context) bool {
 	if m.Fenced() != nil {
 		return false
 	}
-	m.Problem(api.CodeStartMark, m.advanceMark())
+	m.n.Problem(api.CodeStartMark, m.advanceMark())
 	return true
 }
 
 // awaitAnnouncement delays a possible primary while a data node of another site is silent. That site may have taken over, and go on
 // with nodes that this node cannot ask because it does not know them. They call within one round of their exchanges.
 func (m *Monitor) awaitAnnouncement(ctx context.Context, silent []cluster.Member) {
-	w := m.World()
+	w := m.n.World()
 	isRemoteDataNode := func(member cluster.Member) bool {
 		return member.Role == cluster.RoleData && w.Settings.IsRemote(member)
 	}
-	if m.Config.Role != cluster.RoleData || w.IsRemote(m.Config.Name) || !slices.ContainsFunc(silent, isRemoteDataNode) {
+	if m.n.Config.Role != cluster.RoleData || w.IsRemote(m.n.Config.Name) || !slices.ContainsFunc(silent, isRemoteDataNode) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, node.MarkExchangeInterval.Active()+node.PeerTimeout+node.SiteDelay)
@@ -215,15 +215,15 @@ func (m *Monitor) awaitAnnouncement(ctx context.Context, silent []cluster.Member
 // advanceMark writes the first mark of this run, or increments it. It does nothing on a host without the node's address. That
 // host may be a clone, and its marks would make the real node appear rolled back.
 func (m *Monitor) advanceMark() error {
-	if local, err := host.HasAddress(m.Config.Address); err == nil && !local {
+	if local, err := host.HasAddress(m.n.Config.Address); err == nil && !local {
 		return nil
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.runStarted {
-		return m.marks.increment(m.Paths.Marks())
+		return m.marks.increment(m.n.Paths.Marks())
 	}
-	err := m.marks.beginRun(m.Paths.Marks())
+	err := m.marks.beginRun(m.n.Paths.Marks())
 	m.runStarted = err == nil
 	return err
 }
@@ -246,10 +246,10 @@ func (m *Monitor) ExchangeJob() schedule.Job {
 	var markedPosition uint64 // WAL position at the last mark
 	exchange := func(ctx context.Context) error {
 		position := m.deps.Position()
-		marksDue := m.Fenced() == nil && (position != markedPosition || m.Pacer.IsDue(node.MarkExchangeInterval, last))
+		marksDue := m.Fenced() == nil && (position != markedPosition || m.n.Pacer.IsDue(node.MarkExchangeInterval, last))
 		if marksDue {
 			last, markedPosition = time.Now(), position
-			m.ProblemContext(ctx, api.CodeStartMark, m.advanceMark())
+			m.n.ProblemContext(ctx, api.CodeStartMark, m.advanceMark())
 		}
 		formerDue := time.Since(lastFormer) >= formerMemberInterval
 		if formerDue {
@@ -268,7 +268,7 @@ func (m *Monitor) exchangePeers(marksDue, formerDue bool) []cluster.Member {
 		return peers
 	}
 	if marksDue {
-		peers = append(m.OtherMembers(), m.leftBehindMembers()...)
+		peers = append(m.n.OtherMembers(), m.leftBehindMembers()...)
 	}
 	if formerDue {
 		peers = append(peers, m.formerMembers()...)

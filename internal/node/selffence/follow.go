@@ -29,7 +29,7 @@ func (g Generation) siteClaim() cluster.SiteClaim {
 
 // isSigned reports whether a data node started g. A witness cannot check that.
 func (m *Monitor) isSigned(g Generation) bool {
-	return m.EncryptionKey == nil || m.EncryptionKey.VerifySite(m.State.ClusterID, g.siteClaim(), g.Proof)
+	return m.n.EncryptionKey == nil || m.n.EncryptionKey.VerifySite(m.n.State.ClusterID, g.siteClaim(), g.Proof)
 }
 
 // NewGeneration returns a generation that starts on this node, makes site active and keeps the named members.
@@ -40,10 +40,10 @@ func (m *Monitor) NewGeneration(number uint64, site string, kept []string) (g Ge
 	}
 	own := m.Generation()
 	ancestors := append(slices.Clone(own.Ancestors), own.ID)
-	g = Generation{Number: number, ID: hex.EncodeToString(raw), At: time.Now().UTC().Truncate(time.Second), By: m.Config.Name,
+	g = Generation{Number: number, ID: hex.EncodeToString(raw), At: time.Now().UTC().Truncate(time.Second), By: m.n.Config.Name,
 		Site: site, Kept: kept, Ancestors: ancestors[max(0, len(ancestors)-maxAncestors):], Detached: own.Detached}
-	if m.EncryptionKey != nil {
-		g.Proof, err = m.EncryptionKey.SignSite(m.State.ClusterID, g.siteClaim())
+	if m.n.EncryptionKey != nil {
+		g.Proof, err = m.n.EncryptionKey.SignSite(m.n.State.ClusterID, g.siteClaim())
 	}
 	return g, err
 }
@@ -88,8 +88,8 @@ func (m *Monitor) JoinPeer() string {
 
 // supersede follows g, or fences this node if g has not kept it.
 func (m *Monitor) supersede(g Generation) {
-	own, others := m.Generation(), m.OtherMembers()
-	follows := decideFollow(m.Config.Name, own, g) && m.isSigned(g)
+	own, others := m.Generation(), m.n.OtherMembers()
+	follows := decideFollow(m.n.Config.Name, own, g) && m.isSigned(g)
 	if !follows && g.supersedes(own) {
 		m.fenceNode(m.replacedFence(own, g))
 	}
@@ -102,7 +102,7 @@ func (m *Monitor) supersede(g Generation) {
 	case follows:
 		m.deps.SupersedeGate(true) // before the write, which may fail
 		m.following = &g
-		m.Log.Warn("following a new generation", "generation", g.Number, "started_by", g.By)
+		m.n.Log.Warn("following a new generation", "generation", g.Number, "started_by", g.By)
 		signal(m.followingCh)
 	case len(g.Kept) == 0 && cluster.HasSites(others):
 		return // version 0.3.0 hides Kept from a former member; passed on like that, g would fence the kept members
@@ -116,7 +116,7 @@ func (m *Monitor) supersede(g Generation) {
 		}
 	}
 	m.publish()
-	m.Problem(api.CodeFencedFile, m.save(m.file()))
+	m.n.Problem(api.CodeFencedFile, m.save(m.file()))
 	signal(m.announceCh) // the old primary may not be able to reach the new site itself
 }
 
@@ -130,7 +130,7 @@ func (m *Monitor) forgetLeftBehind(member cluster.Member) {
 	defer m.mu.Unlock()
 	if slices.ContainsFunc(m.leftBehind, sameHostAs(member)) {
 		m.leftBehind = slices.DeleteFunc(slices.Clone(m.leftBehind), sameHostAs(member))
-		m.Problem(api.CodeFencedFile, m.save(m.file()))
+		m.n.Problem(api.CodeFencedFile, m.save(m.file()))
 	}
 }
 
@@ -143,7 +143,7 @@ func signal(c chan<- struct{}) {
 
 // uninformedMembers returns the members that may not know the newest generation. They may be running a second primary.
 func (m *Monitor) uninformedMembers() []cluster.Member {
-	g, others, leftBehind := m.Newest(), m.OtherMembers(), m.leftBehindMembers()
+	g, others, leftBehind := m.Newest(), m.n.OtherMembers(), m.leftBehindMembers()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	kept := slices.DeleteFunc(others, func(member cluster.Member) bool {

@@ -12,8 +12,8 @@ import (
 func siteHost(t *testing.T, name string) testHost {
 	t.Helper()
 	h := newHost(t, name, t.TempDir())
-	h.EncryptionKey = &cluster.SealingKey{1}
-	h.SetWorld(node.World{Members: []cluster.Member{{Name: "n1"}, {Name: "n2"}, {Name: "r1", Site: "west"}}})
+	h.n.EncryptionKey = &cluster.SealingKey{1}
+	h.n.SetWorld(node.World{Members: []cluster.Member{{Name: "n1"}, {Name: "n2"}, {Name: "r1", Site: "west"}}})
 	if err := h.SetGeneration(Generation{Number: 1}); err != nil {
 		t.Fatal(err)
 	}
@@ -41,8 +41,8 @@ func TestFollowOrFence(t *testing.T) {
 		"kept":                   {func(_, _ testHost) {}, "n1", true},
 		"missed a generation":    {func(_, r1 testHost) { r1.begin("west", "n1") }, "n1", true},
 		"not kept":               {func(_, _ testHost) {}, "n2", false},
-		"removed since":          {func(_, r1 testHost) { r1.SetWorld(node.World{}) }, "n1", false},
-		"announced by a witness": {func(_, r1 testHost) { r1.EncryptionKey = nil }, "n1", false},
+		"removed since":          {func(_, r1 testHost) { r1.n.SetWorld(node.World{}) }, "n1", false},
+		"announced by a witness": {func(_, r1 testHost) { r1.n.EncryptionKey = nil }, "n1", false},
 		"independent history":    {func(n1, r1 testHost) { n1.begin("", "r1"); r1.begin("west", "n1") }, "n1", false},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -104,10 +104,12 @@ func (m *Monitor) file() generationFile {
 
 // publish passes the generations to the rest of the node. m.mu must be held.
 func (m *Monitor) publish() {
-	m.SetGenerations(node.Generations{Joined: m.generation.Ref(), Newest: m.newest().Ref()})
+	m.n.SetGenerations(node.Generations{Joined: m.generation.Ref(), Newest: m.newest().Ref()})
 }
 
-func (m *Monitor) save(f generationFile) error { return fsx.WriteJSON(m.Paths.Generation(), f, 0o600) }
+func (m *Monitor) save(f generationFile) error {
+	return fsx.WriteJSON(m.n.Paths.Generation(), f, 0o600)
+}
 
 // Generation returns this node's generation.
 func (m *Monitor) Generation() Generation {
@@ -125,13 +127,13 @@ func (m *Monitor) JoinGeneration(g Generation, peerURL string) error {
 	defer m.mu.Unlock()
 	f := m.file()
 	f.Own, f.JoinPeer = g, peerURL
-	if g.By == m.Config.Name && g.Number > m.generation.Number {
+	if g.By == m.n.Config.Name && g.Number > m.generation.Number {
 		f.Fence, f.Successor = nil, nil
 		if g.Detached {
 			f.LeftBehind, m.leftBehind = nil, nil
 		}
 		if m.fence != nil { // first, because a removal without a fence cannot be overruled
-			if err := m.UpdateState(func(s *config.State) { s.Removed = nil }); err != nil {
+			if err := m.n.UpdateState(func(s *config.State) { s.Removed = nil }); err != nil {
 				return err
 			}
 		}
@@ -167,7 +169,7 @@ func (m *Monitor) Resume() error {
 		m.deps.Holds.UnblockStarts()
 	}
 	for _, code := range []api.Code{api.CodeFenced, api.CodeFencedStop, api.CodeFencedFile, api.CodeRemoved, api.CodeRemovedStop} {
-		m.Problem(code, nil)
+		m.n.Problem(code, nil)
 	}
 	return m.save(m.file())
 }
@@ -198,10 +200,10 @@ func (m *Monitor) fenceNode(f Fence) {
 	m.mu.Unlock()
 	if f.Kind == KindReplaced { // allow a reset, as for any removed node
 		err = errors.Join(err,
-			m.UpdateState(func(s *config.State) { s.Removed = &config.Removal{At: f.At.Truncate(time.Second), Why: f.Text} }))
+			m.n.UpdateState(func(s *config.State) { s.Removed = &config.Removal{At: f.At.Truncate(time.Second), Why: f.Text} }))
 	}
-	m.Log.Error("this node is out of service", "kind", f.Kind, "why", f.Text)
-	m.Problem(api.CodeFencedFile, err)
+	m.n.Log.Error("this node is out of service", "kind", f.Kind, "why", f.Text)
+	m.n.Problem(api.CodeFencedFile, err)
 	go func() { _ = m.StopIfFenced(context.Background()) }() // failures are recorded as problems
 }
 
@@ -214,9 +216,9 @@ func (m *Monitor) StopIfFenced(ctx context.Context) error {
 		return nil
 	}
 	m.blockStarts()
-	m.SetEtcdState("out of service")
-	m.SetWaitReason("out of service: " + f.Text)
-	m.Problem(api.CodeFenced, errors.New(f.Text))
+	m.n.SetEtcdState("out of service")
+	m.n.SetWaitReason("out of service: " + f.Text)
+	m.n.Problem(api.CodeFenced, errors.New(f.Text))
 	m.deps.FenceGate(f.Text)
 	m.stopProcesses(ctx, api.CodeFencedStop)
 	return nil
@@ -232,16 +234,16 @@ func (m *Monitor) fencedStatus(f Fence) api.Status {
 // outOfServiceStatus returns a status that has one condition and no view of the cluster. Package health adds the next steps.
 func (m *Monitor) outOfServiceStatus(code api.Code, message string) api.Status {
 	return api.Status{
-		Cluster: m.State.ClusterName, ClusterID: m.State.ClusterID, SeenBy: m.Config.Name, At: time.Now(), Health: api.Unknown,
+		Cluster: m.n.State.ClusterName, ClusterID: m.n.State.ClusterID, SeenBy: m.n.Config.Name, At: time.Now(), Health: api.Unknown,
 		Members: []api.MemberStatus{}, Verdict: message, Problems: []string{message},
 		Promise:    api.Promise{Text: "not known, because this node is out of service"},
-		Conditions: api.Conditions{code.New(message, "").On(m.Config.Name)},
+		Conditions: api.Conditions{code.New(message, "").On(m.n.Config.Name)},
 	}
 }
 
 // lossNote continues the reason for which a data node of a replaced generation stops.
 func (m *Monitor) lossNote(own Generation) string {
-	if m.Config.Role != cluster.RoleData {
+	if m.n.Config.Role != cluster.RoleData {
 		return ""
 	}
 	return fmt.Sprintf("; the last commits of generation %d may exist only on this node, and are then lost to the cluster", own.Number)
@@ -251,13 +253,13 @@ func (m *Monitor) replacedFence(own, newer Generation) Fence {
 	return Fence{
 		Kind: KindReplaced,
 		Text: fmt.Sprintf("this node belongs to generation %d of cluster %s, which %s has replaced by generation %d at %s%s",
-			own.Number, m.State.ClusterName, newer.By, newer.Number, newer.At.UTC().Format("2006-01-02 15:04:05Z"), m.lossNote(own)),
+			own.Number, m.n.State.ClusterName, newer.By, newer.Number, newer.At.UTC().Format("2006-01-02 15:04:05Z"), m.lossNote(own)),
 	}
 }
 
 func (m *Monitor) rollbackFence(peer string, seen, local mark) Fence {
 	loss := ""
-	if m.Config.Role == cluster.RoleData {
+	if m.n.Config.Role == cluster.RoleData {
 		loss = "; commits that it acknowledged without a replica may exist only on this node"
 	}
 	return Fence{
@@ -325,7 +327,7 @@ func (m *Monitor) Reconcile(w node.World) error {
 	if read := (&roster{Generation: g.Ref(), Revision: w.Revision, Members: w.Members}); read.isOf(m.Newest()) {
 		m.roster.Store(read)
 	}
-	return m.RecordKnownState(w, w.Record, w.Revision, m.deps.Position())
+	return m.n.RecordKnownState(w, w.Record, w.Revision, m.deps.Position())
 }
 
 // LostMembers returns the members that a quorum recovery dropped.
@@ -333,10 +335,10 @@ func (m *Monitor) LostMembers() []cluster.Member { return m.Generation().Former 
 
 // ReadLostMembers is like LostMembers but uses a quorum read, because the local copy may be missing after a start.
 func (m *Monitor) ReadLostMembers(ctx context.Context) ([]cluster.Member, error) {
-	c, err := m.Etcd()
+	c, err := m.n.Etcd()
 	if err != nil {
 		return nil, err
 	}
-	g, err := ReadGeneration(ctx, c, m.State.ClusterID)
+	g, err := ReadGeneration(ctx, c, m.n.State.ClusterID)
 	return g.Former, err
 }

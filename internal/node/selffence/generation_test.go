@@ -31,14 +31,14 @@ func newHost(t *testing.T, name, lib string) testHost {
 // restart returns the host after a restart with its current disk.
 func (h testHost) restart() testHost {
 	h.t.Helper()
-	return newHost(h.t, h.Config.Name, h.Paths.Lib)
+	return newHost(h.t, h.n.Config.Name, h.n.Paths.Lib)
 }
 
 // exchange simulates one exchange initiated by a.
 func exchange(a, b testHost) {
-	in, out := a.messageFor(b.Config.Name), b.messageFor(a.Config.Name)
-	b.processMessage(a.Config.Name, in)
-	a.processMessage(b.Config.Name, out)
+	in, out := a.messageFor(b.n.Config.Name), b.messageFor(a.n.Config.Name)
+	b.processMessage(a.n.Config.Name, in)
+	a.processMessage(b.n.Config.Name, out)
 }
 
 // runHosts starts the unfenced hosts, then advances and exchanges their marks steps times.
@@ -65,9 +65,9 @@ func runHosts(t *testing.T, steps int, all ...testHost) {
 		}
 	}
 	exchangeAll()
-	forEachUnfenced(func(h testHost) { must(h.marks.beginRun(h.Paths.Marks())) })
+	forEachUnfenced(func(h testHost) { must(h.marks.beginRun(h.n.Paths.Marks())) })
 	for range steps {
-		forEachUnfenced(func(h testHost) { must(h.marks.increment(h.Paths.Marks())) })
+		forEachUnfenced(func(h testHost) { must(h.marks.increment(h.n.Paths.Marks())) })
 		exchangeAll()
 	}
 }
@@ -75,7 +75,7 @@ func runHosts(t *testing.T, steps int, all ...testHost) {
 func copyDisk(t *testing.T, h testHost) string {
 	t.Helper()
 	to := t.TempDir()
-	if out, err := exec.Command("cp", "-a", h.Paths.Lib+"/.", to).CombinedOutput(); err != nil {
+	if out, err := exec.Command("cp", "-a", h.n.Paths.Lib+"/.", to).CombinedOutput(); err != nil {
 		t.Fatalf("copy: %v: %s", err, out)
 	}
 	return to
@@ -106,17 +106,17 @@ func TestRolledBackDisksAreFenced(t *testing.T) {
 				runHosts(t, 3, all...)
 				// The snapshots are consistent: all nodes are stopped for them.
 				for i, h := range all {
-					if err := h.marks.increment(h.Paths.Marks()); err != nil {
+					if err := h.marks.increment(h.n.Paths.Marks()); err != nil {
 						t.Fatal(err)
 					}
-					copies[h.Config.Name] = append(copies[h.Config.Name], copyDisk(t, h))
+					copies[h.n.Config.Name] = append(copies[h.n.Config.Name], copyDisk(t, h))
 					all[i] = h.restart()
 				}
 			}
 			runHosts(t, 3, all...)
 			for i, h := range all {
-				if c, ok := tc.rollback[h.Config.Name]; ok {
-					h.Paths.Lib = copies[h.Config.Name][c]
+				if c, ok := tc.rollback[h.n.Config.Name]; ok {
+					h.n.Paths.Lib = copies[h.n.Config.Name][c]
 				}
 				all[i] = h.restart()
 			}
@@ -124,9 +124,9 @@ func TestRolledBackDisksAreFenced(t *testing.T) {
 			var fenced []string
 			for _, h := range all {
 				if b := h.Fenced(); b != nil {
-					fenced = append(fenced, h.Config.Name)
+					fenced = append(fenced, h.n.Config.Name)
 					if b.Kind != KindDiskRolledBack {
-						t.Errorf("%s says %+v", h.Config.Name, b)
+						t.Errorf("%s says %+v", h.n.Config.Name, b)
 					}
 				}
 			}
@@ -142,7 +142,7 @@ func TestCloneDoesNotFenceOriginal(t *testing.T) {
 	peer, n := newHost(t, "n1", t.TempDir()), newHost(t, "n2", t.TempDir())
 	runAt := func(h testHost, addr string) {
 		t.Helper()
-		h.Config.Address = netip.MustParseAddr(addr)
+		h.n.Config.Address = netip.MustParseAddr(addr)
 		exchange(h, peer)
 		for range 3 {
 			if err := h.advanceMark(); err != nil {
@@ -167,17 +167,17 @@ func TestCloneDoesNotFenceOriginal(t *testing.T) {
 func TestMarksSlowDownWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t, "n1", t.TempDir())
-		h.Config.Address = netip.MustParseAddr("127.0.0.1")
+		h.n.Config.Address = netip.MustParseAddr("127.0.0.1")
 		var position atomic.Uint64
 		h.deps.Position = position.Load
-		wait.Run(t, schedule.New(h.Log, h.ExchangeJob()).Run)
+		wait.Run(t, schedule.New(h.n.Log, h.ExchangeJob()).Run)
 		time.Sleep(time.Minute + time.Second) // long enough to become idle
 		for _, c := range []struct {
 			name  string
 			step  func()
 			marks uint64
 		}{{"all is quiet", func() {}, 4}, {"PostgreSQL writes", func() { position.Add(1) }, 20},
-			{"something happens", h.Pacer.MarkActive, 20}} {
+			{"something happens", h.n.Pacer.MarkActive, 20}} {
 			before := h.messageFor("n2").Mark.Beat
 			for range 20 {
 				c.step()
@@ -195,7 +195,7 @@ func TestReplacedNodesAreFenced(t *testing.T) {
 	var all []testHost
 	for _, name := range []string{"n1", "n2", "n3", "n4"} {
 		h := newHost(t, name, t.TempDir())
-		if err := os.WriteFile(h.Paths.State(), []byte(`{"cluster_id":"c","node":"`+name+`"}`), 0o600); err != nil {
+		if err := os.WriteFile(h.n.Paths.State(), []byte(`{"cluster_id":"c","node":"`+name+`"}`), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if err := h.SetGeneration(Generation{Number: 1}); err != nil {

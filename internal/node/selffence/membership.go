@@ -65,7 +65,7 @@ func decideRemoved(members []cluster.Member, former []cluster.FormerMember, name
 // handleMembership serves both current and former members.
 func (m *Monitor) handleMembership(w http.ResponseWriter, r *http.Request) {
 	var req membershipRequest
-	id, err := m.Caller(r)
+	id, err := m.n.Caller(r)
 	if err == nil {
 		err = api.Read(w, r, &req)
 	}
@@ -75,7 +75,7 @@ func (m *Monitor) handleMembership(w http.ResponseWriter, r *http.Request) {
 	}
 	// A caller that names no generation believes any answer, although it may have joined a later generation.
 	unlisted := resp.Removed != nil && resp.Removed.Why == whyUnlisted
-	mayBeLater := node.CallerGeneration(r).Number == 0 && cluster.HasSites(m.World().Members)
+	mayBeLater := node.CallerGeneration(r).Number == 0 && cluster.HasSites(m.n.World().Members)
 	if unlisted && (mayBeLater || m.Generation().Detached) { // a detached copy does not speak for the original
 		err = cluster.Errorf(cluster.CodeUnavailable, "this node has no record of %s", id.Node)
 	}
@@ -85,9 +85,9 @@ func (m *Monitor) handleMembership(w http.ResponseWriter, r *http.Request) {
 // LookupRemoval returns a node's removal record, or nil for a member. id is the node's etcd member ID, if known. It uses a quorum
 // read because the result can stop a node.
 func (m *Monitor) LookupRemoval(ctx context.Context, name string, id uint64) (*cluster.FormerMember, error) {
-	store, err := m.Store()
+	store, err := m.n.Store()
 	if err != nil || m.Removal() != nil {
-		return nil, m.NotReadyError()
+		return nil, m.n.NotReadyError()
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
@@ -100,7 +100,7 @@ func (m *Monitor) LookupRemoval(ctx context.Context, name string, id uint64) (*c
 		return nil, err
 	}
 	if !m.hasJoinedNewest() { // the lists are from a replaced etcd
-		return nil, m.NotReadyError()
+		return nil, m.n.NotReadyError()
 	}
 	if f, removed := decideRemoved(members, former, name, id); removed {
 		return &f, nil
@@ -135,7 +135,7 @@ func (m *Monitor) MembershipJob() schedule.Job {
 		Every:     membershipCheckInterval,
 		WaitFirst: true,
 		Run: func(ctx context.Context) error {
-			if st, err := m.EtcdStatus(ctx); err == nil {
+			if st, err := m.n.EtcdStatus(ctx); err == nil {
 				id = st.MemberID
 				if st.HasLeader && !st.Learner {
 					leaderSeenAt = time.Now()
@@ -164,7 +164,7 @@ func (m *Monitor) checkMembership(ctx context.Context, id uint64) {
 // queryMembership asks the peers in turn, except those of an earlier generation. It returns nil if this node is a member or no peer
 // could answer.
 func (m *Monitor) queryMembership(ctx context.Context, id uint64) *cluster.FormerMember {
-	for _, member := range m.OtherMembers() {
+	for _, member := range m.n.OtherMembers() {
 		g, responded := m.exchangeWith(ctx, member)
 		isBelieved := func() bool { return cluster.DecideStanding(m.Newest().Ref(), g.Ref(), true).IsBelieved() }
 		if !responded || !isBelieved() {
@@ -186,23 +186,23 @@ func (m *Monitor) MarkRemoved(r config.Removal) {
 	if !m.removal.CompareAndSwap(nil, &r) {
 		return
 	}
-	if err := m.UpdateState(func(s *config.State) { s.Removed = &r }); err != nil {
-		m.Problem(api.CodeRemovedFile, err) // peers report the removal again after a restart
+	if err := m.n.UpdateState(func(s *config.State) { s.Removed = &r }); err != nil {
+		m.n.Problem(api.CodeRemovedFile, err) // peers report the removal again after a restart
 	}
-	m.Event(api.EventMembership, m.Config.Name, cmp.Or(r.By, api.ActorPgha), "%s", r.Text(m.State.ClusterName))
+	m.n.Event(api.EventMembership, m.n.Config.Name, cmp.Or(r.By, api.ActorPgha), "%s", r.Text(m.n.State.ClusterName))
 	m.stopAfterRemoval(context.Background(), r)
 }
 
 // stopAfterRemoval stops a former member's services: its PostgreSQL may be on a wrong timeline, and its HAProxy configuration is stale.
 func (m *Monitor) stopAfterRemoval(ctx context.Context, r config.Removal) {
 	m.blockStarts()
-	text := r.Text(m.State.ClusterName)
-	m.Log.Error("this node is no longer a member", "cluster", m.State.ClusterName, "removed_by", r.By,
+	text := r.Text(m.n.State.ClusterName)
+	m.n.Log.Error("this node is no longer a member", "cluster", m.n.State.ClusterName, "removed_by", r.By,
 		"removed_at", r.At, "why", r.Why, "to_do", config.RemovalRemedy)
-	m.SetEtcdState(text)
-	m.Problem(api.CodeRemoved, errors.New(text))
+	m.n.SetEtcdState(text)
+	m.n.Problem(api.CodeRemoved, errors.New(text))
 	if err := systemd.NotifyStatus(text + ": " + config.RemovalRemedy); err != nil {
-		m.Log.Warn("cannot notify systemd", "err", err)
+		m.n.Log.Warn("cannot notify systemd", "err", err)
 	}
 	m.deps.StopEtcd()
 	m.stopProcesses(ctx, api.CodeRemovedStop)
@@ -216,12 +216,12 @@ func (m *Monitor) OnEtcdRemoved(ctx context.Context) {
 }
 
 func (m *Monitor) removedStatus(r config.Removal) api.Status {
-	return m.outOfServiceStatus(api.CodeRemoved, r.Text(m.State.ClusterName))
+	return m.outOfServiceStatus(api.CodeRemoved, r.Text(m.n.State.ClusterName))
 }
 
 // stopProcesses stops the managed processes and records a failure, including a timeout, under code.
 func (m *Monitor) stopProcesses(ctx context.Context, code api.Code) {
 	stopCtx, cancel := stall.WithLimit(ctx, stopStallLimit)
 	defer cancel()
-	m.ProblemContext(ctx, code, m.deps.Programs.Stop(stopCtx))
+	m.n.ProblemContext(ctx, code, m.deps.Programs.Stop(stopCtx))
 }

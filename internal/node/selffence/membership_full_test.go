@@ -21,9 +21,9 @@ import (
 )
 
 func TestMembershipJobRetriesUntilRemoved(t *testing.T) {
-	n := newInstalledMonitor(t)
+	m := newInstalledMonitor(t)
 	var requests atomic.Int32
-	sock, err := tls.Listen("tcp", "127.0.0.1:0", n.Certs.ServerConfig(tls.RequireAndVerifyClientCert))
+	sock, err := tls.Listen("tcp", "127.0.0.1:0", m.n.Certs.ServerConfig(tls.RequireAndVerifyClientCert))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,12 +44,12 @@ func TestMembershipJobRetriesUntilRemoved(t *testing.T) {
 	addr := netip.MustParseAddrPort(sock.Addr().String())
 	peer := cluster.Member{Name: "n2", Addr: addr.Addr()}
 	peer.Ports.API = addr.Port()
-	n.SetWorld(node.World{Members: []cluster.Member{install.SelfMember(n.Config, n.State), peer}})
-	n.recheckFor(forever)
-	wait.Run(t, schedule.New(n.Log, n.MembershipJob()).Run)
-	wait.Until(t, "the node believes it", func() bool { return n.Removal() != nil })
-	if r := n.Removal(); requests.Load() != 3 || r.By != "root@n2" || r.Why != "it was removed" {
+	m.n.SetWorld(node.World{Members: []cluster.Member{install.SelfMember(m.n.Config, m.n.State), peer}})
+	m.recheckFor(forever)
+	wait.Run(t, schedule.New(m.n.Log, m.MembershipJob()).Run)
+	wait.Until(t, "the node believes it", func() bool { return m.Removal() != nil })
+	if r := m.Removal(); requests.Load() != 3 || r.By != "root@n2" || r.Why != "it was removed" {
 		t.Errorf("after %d questions: %+v", requests.Load(), r)
 	}
-	n.Peers.Client.CloseIdleConnections()
+	m.n.Peers.Client.CloseIdleConnections()
 }

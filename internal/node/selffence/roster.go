@@ -25,12 +25,12 @@ func (r *roster) isOf(g Generation) bool {
 
 // adoptRoster keeps a peer's list if it belongs to the newest generation, is newer than this node's, and names this node.
 func (m *Monitor) adoptRoster(r *roster) {
-	if !r.isOf(m.Newest()) || !node.HasMember(r.Members, m.Config.Name) {
+	if !r.isOf(m.Newest()) || !node.HasMember(r.Members, m.n.Config.Name) {
 		return
 	}
 	var revision int64
 	if m.Following() == nil && m.JoinPeer() == "" { // otherwise the saved revision is that of the old etcd
-		revision = m.LastKnown().Revision
+		revision = m.n.LastKnown().Revision
 	}
 	own := m.currentRoster()
 	if own != nil {
@@ -41,11 +41,11 @@ func (m *Monitor) adoptRoster(r *roster) {
 	}
 	adopted := roster{Generation: r.Generation, Revision: r.Revision, reported: true}
 	for _, member := range r.Members {
-		adopted.Members = append(adopted.Members, cluster.VerifyMember(m.EncryptionKey, m.State.ClusterID, member))
+		adopted.Members = append(adopted.Members, cluster.VerifyMember(m.n.EncryptionKey, m.n.State.ClusterID, member))
 	}
 	m.roster.Store(&adopted)
-	if !slices.Equal(node.MemberNames(adopted.Members), node.MemberNames(m.World().Members)) {
-		m.Wake()
+	if !slices.Equal(node.MemberNames(adopted.Members), node.MemberNames(m.n.World().Members)) {
+		m.n.Wake()
 	}
 }
 
@@ -70,5 +70,5 @@ func (m *Monitor) isRemovedFromNewest(name string) bool {
 	if r := m.currentRoster(); r != nil && r.reported {
 		return !node.HasMember(r.Members, name)
 	}
-	return m.hasJoinedNewest() && !node.HasMember(m.World().Members, name)
+	return m.hasJoinedNewest() && !node.HasMember(m.n.World().Members, name)
 }

@@ -33,7 +33,7 @@ type Deps struct {
 
 // Monitor tracks whether this node may serve, and takes it out of service otherwise.
 type Monitor struct {
-	*node.Node
+	n    *node.Node
 	deps Deps
 	// call sends a request to a peer. The simulation replaces it.
 	call func(ctx context.Context, peer cluster.Member, path string, in, out any) error
@@ -68,15 +68,15 @@ func New(n *node.Node, deps Deps) *Monitor {
 	call := func(ctx context.Context, peer cluster.Member, path string, in, out any) error {
 		return n.Peers.Call(ctx, http.MethodPost, peer.APIAddr(), path, in, out)
 	}
-	return &Monitor{Node: n, deps: deps, call: call, acks: map[string]string{}, fencedCh: make(chan struct{}),
+	return &Monitor{n: n, deps: deps, call: call, acks: map[string]string{}, fencedCh: make(chan struct{}),
 		informed: map[string]string{}, followingCh: make(chan struct{}, 1), announceCh: make(chan struct{}, 1)}
 }
 
 // Load reads the persisted removal, generation, fence and marks.
 func (m *Monitor) Load() error {
-	m.removal.Store(m.State.Removed)
+	m.removal.Store(m.n.State.Removed)
 	var f generationFile
-	if err := fsx.ReadJSON(m.Paths.Generation(), &f); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := fsx.ReadJSON(m.n.Paths.Generation(), &f); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read generation: %w", err)
 	}
 	m.generation, m.fence = f.Own, f.Fence
@@ -86,7 +86,7 @@ func (m *Monitor) Load() error {
 	if m.fence != nil {
 		close(m.fencedCh)
 	}
-	return m.marks.load(m.Paths.Marks(), m.State.TokenID)
+	return m.marks.load(m.n.Paths.Marks(), m.n.State.TokenID)
 }
 
 // Endpoints returns the API endpoints for peers, including former members.

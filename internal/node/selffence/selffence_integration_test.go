@@ -20,17 +20,17 @@ func newInstalledMonitor(t *testing.T) *Monitor {
 }
 
 func TestFenceSurvivesRestart(t *testing.T) {
-	n := newInstalledMonitor(t)
-	if err := n.SetGeneration(Generation{Number: 1}); err != nil {
+	m := newInstalledMonitor(t)
+	if err := m.SetGeneration(Generation{Number: 1}); err != nil {
 		t.Fatal(err)
 	}
-	n.processMessage("n2", exchangeMessage{Generation: Generation{Number: 1}})
-	if n.Fenced() != nil {
+	m.processMessage("n2", exchangeMessage{Generation: Generation{Number: 1}})
+	if m.Fenced() != nil {
 		t.Fatal("barred by its equal")
 	}
-	n.processMessage("n2", exchangeMessage{Generation: Generation{Number: 2, ID: "x", By: "n2", At: time.Unix(0, 0)}})
-	wait.Until(t, "the node is barred", func() bool { return n.Fenced() != nil && n.deps.Holds.StartsBlocked() })
-	restarted := loadMonitor(t, n.Paths, n.Config, n.State)
+	m.processMessage("n2", exchangeMessage{Generation: Generation{Number: 2, ID: "x", By: "n2", At: time.Unix(0, 0)}})
+	wait.Until(t, "the node is barred", func() bool { return m.Fenced() != nil && m.deps.Holds.StartsBlocked() })
+	restarted := loadMonitor(t, m.n.Paths, m.n.Config, m.n.State)
 	b := restarted.Fenced()
 	if b == nil || !strings.Contains(b.Text, "generation 1 of cluster") ||
 		!strings.Contains(b.Text, "n2 has replaced by generation 2 at 1970-01-01 00:00:00Z") {
@@ -39,7 +39,7 @@ func TestFenceSurvivesRestart(t *testing.T) {
 	if restarted.CanStartEtcd(t.Context()) {
 		t.Error("its etcd may start")
 	}
-	if s := restarted.Status(t.Context()); s.Health != api.Unknown || s.Verdict != b.Text {
+	if s := restarted.n.Status(t.Context()); s.Health != api.Unknown || s.Verdict != b.Text {
 		t.Errorf("status is %s: %s", s.Health, s.Verdict)
 	}
 }

@@ -47,7 +47,7 @@ func (w *copiesWorld) recoverOn(h *simHost, tookOver, detached bool) Generation 
 	w.must(err)
 	g.At, g.TookOver, g.Detached = w.now(), tookOver, detached
 	if !detached {
-		g.Former = h.OtherMembers()
+		g.Former = h.n.OtherMembers()
 	}
 	h.store = &store{generation: g, members: []cluster.Member{h.member}, voters: map[netip.Addr]bool{h.member.Addr: true},
 		revision: h.world.Revision + 1000, primary: h, commits: maps.Clone(h.commits)}

@@ -58,7 +58,7 @@ func (w *simWorld) write(h *simHost) {
 	if primary := w.findPrimary(h.store); primary != nil {
 		commit := int(w.now().Unix())
 		h.store.commits[commit], primary.commits[commit] = true, true
-		w.must(primary.marks.increment(primary.Paths.Marks()))
+		w.must(primary.marks.increment(primary.n.Paths.Marks()))
 		w.record("write", "%d on %s", commit, primary.member.Name)
 	}
 }
@@ -173,19 +173,19 @@ func (w *simWorld) moveByForce(h *simHost) {
 	if !h.canMove() {
 		return
 	}
-	for _, m := range h.OtherMembers() {
+	for _, m := range h.n.OtherMembers() {
 		if m.Role == cluster.RoleData && m.Site != h.member.Site && w.areLinked(h, w.hostAt(m.Addr)) {
 			return
 		}
 	}
-	w.beginGeneration(h, h.OtherMembers())
+	w.beginGeneration(h, h.n.OtherMembers())
 	w.record("forced move", "to %s, generation %d", h.member.Name, h.Generation().Number)
 }
 
 // beginGeneration continues from what h knows, with h as the only voter.
 func (w *simWorld) beginGeneration(h *simHost, former []cluster.Member) {
 	var kept []string
-	for _, m := range h.OtherMembers() {
+	for _, m := range h.n.OtherMembers() {
 		kept = append(kept, m.Name)
 	}
 	g, err := h.NewGeneration(h.Newest().Number+1, h.member.Site, kept)

@@ -113,21 +113,21 @@ func (w *simWorld) areLinked(a, b *simHost) bool {
 
 // isMemberFor reports whether the firewall of h admits peer to all ports.
 func isMemberFor(h, peer *simHost) bool {
-	return slices.ContainsFunc(h.World().Members, func(m cluster.Member) bool { return m.Addr == peer.member.Addr })
+	return slices.ContainsFunc(h.n.World().Members, func(m cluster.Member) bool { return m.Addr == peer.member.Addr })
 }
 
 // admitsToAPI reports whether the firewall of h admits peer to the API.
 func (w *simWorld) admitsToAPI(h, peer *simHost) bool {
 	addr, reports := peer.member.Addr, map[string]api.Report{}
-	for _, m := range h.World().Members {
+	for _, m := range h.n.World().Members {
 		if other := w.hostAt(m.Addr); w.areLinked(h, other) && isMemberFor(other, h) {
 			reports[m.Name] = api.Report{}
 		}
 	}
 	return w.released || // as within the clients' network
 		isMemberFor(h, peer) || slices.Contains(h.FormerAddrs(), addr) ||
-		slices.ContainsFunc(h.World().Former, func(f cluster.FormerMember) bool { return f.Addr == addr }) ||
-		slices.ContainsFunc(h.World().SilentSiteNetworks(h.member.Name, reports), func(p netip.Prefix) bool { return p.Contains(addr) })
+		slices.ContainsFunc(h.n.World().Former, func(f cluster.FormerMember) bool { return f.Addr == addr }) ||
+		slices.ContainsFunc(h.n.World().SilentSiteNetworks(h.member.Name, reports), func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
 // hasQuorum reports whether h can read its store. The newest voter that has a majority leads, which is the worst case for old lists.
@@ -194,7 +194,7 @@ func (w *simWorld) deliver(from *simHost, peer cluster.Member, path string, in, 
 	}
 	var message exchangeMessage
 	w.must(transfer(in, &message))
-	namesake, err := node.FindMember(to.World().Members, from.member.Name)
+	namesake, err := node.FindMember(to.n.World().Members, from.member.Name)
 	isListed := err == nil
 	caller := sender{from.member.Name, from.member.Role == cluster.RoleData, isListed && from.member.JoinedAt.Before(namesake.JoinedAt)}
 	if w.released && (!isListed || caller.isReplaced) {
@@ -212,18 +212,18 @@ func (w *simWorld) boot(h *simHost) {
 	state := config.State{ClusterName: "main", Node: h.member.Name, TokenID: h.member.Addr.String(), Removed: h.removed}
 	h.Monitor = loadMonitor(w.t, config.Paths{Lib: h.dir}, config.File{Name: h.member.Name, Role: h.member.Role}, state)
 	if h.member.Role == cluster.RoleData {
-		h.EncryptionKey = &simKey
+		h.n.EncryptionKey = &simKey
 	}
 	h.call = func(_ context.Context, peer cluster.Member, path string, in, out any) error {
 		return w.deliver(h, peer, path, in, out)
 	}
-	h.SetWorld(node.World{Members: h.world.Members, Settings: h.world.Settings, Former: h.world.Former})
-	w.must(h.LoadKnownState())
-	for _, m := range h.OtherMembers() {
+	h.n.SetWorld(node.World{Members: h.world.Members, Settings: h.world.Settings, Former: h.world.Former})
+	w.must(h.n.LoadKnownState())
+	for _, m := range h.n.OtherMembers() {
 		h.exchangeWith(w.t.Context(), m)
 	}
 	if h.Fenced() == nil {
-		w.must(h.marks.beginRun(h.Paths.Marks()))
+		w.must(h.marks.beginRun(h.n.Paths.Marks()))
 	}
 }
 
@@ -254,7 +254,7 @@ func (w *simWorld) reconcile(h *simHost) {
 	if !w.hasQuorum(h) {
 		if members := h.ReportedMembers(); members != nil {
 			h.world.Members = members
-			h.SetWorld(h.world)
+			h.n.SetWorld(h.world)
 		}
 		return
 	}
@@ -263,7 +263,7 @@ func (w *simWorld) reconcile(h *simHost) {
 	w.must(err)
 	h.world = node.World{Members: s.members, Former: s.former, Settings: cluster.Settings{Site: s.generation.Site},
 		Generation: generation, Revision: s.revision, ViewFresh: true}
-	h.SetWorld(h.world)
+	h.n.SetWorld(h.world)
 	w.must(h.Reconcile(h.world))
 	if h.member.Site == s.generation.Site {
 		s.voters[h.member.Addr] = true
@@ -276,7 +276,7 @@ func (w *simWorld) reconcile(h *simHost) {
 
 // follow asks the data nodes of g's site for a place in their store.
 func (w *simWorld) follow(h *simHost, g Generation) {
-	for _, m := range h.OtherMembers() {
+	for _, m := range h.n.OtherMembers() {
 		peer := w.hostAt(m.Addr)
 		s := peer.store
 		if m.Role == cluster.RoleData && m.Site == g.Site && w.areLinked(h, peer) && peer.runsEtcd(s) && s.generation.ID == g.ID &&
@@ -299,7 +299,7 @@ func (w *simWorld) checkOwnMembership(h *simHost) {
 		h.checkMembership(w.t.Context(), h.etcdID())
 		return
 	}
-	for _, m := range h.OtherMembers() {
+	for _, m := range h.n.OtherMembers() {
 		var answer membershipResponse
 		if w.deliver(h, m, pathMembership, membershipRequest{MemberID: h.etcdID()}, &answer) == nil {
 			if answer.Removed != nil {

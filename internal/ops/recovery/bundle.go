@@ -32,10 +32,10 @@ type bundle struct {
 
 // ExportBundle returns the cluster's state and keys in plaintext. The caller must encrypt them before they leave the host.
 func (r *Recovery) ExportBundle(ctx context.Context) (_ []byte, err error) {
-	if r.EncryptionKey == nil {
+	if r.n.EncryptionKey == nil {
 		return nil, errors.New("a witness cannot decrypt the cluster's secrets")
 	}
-	dir, err := os.MkdirTemp(r.Paths.Lib, ".snapshot-")
+	dir, err := os.MkdirTemp(r.n.Paths.Lib, ".snapshot-")
 	if err != nil {
 		return nil, fmt.Errorf("save the cluster's state: %w", err)
 	}
@@ -44,12 +44,12 @@ func (r *Recovery) ExportBundle(ctx context.Context) (_ []byte, err error) {
 	if err := r.saveSnapshotTo(ctx, file, reasonBundle, time.Now().UTC()); err != nil {
 		return nil, err
 	}
-	b := bundle{Sealing: r.EncryptionKey[:]}
+	b := bundle{Sealing: r.n.EncryptionKey[:]}
 	b.Snapshot, err = os.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("save the cluster's state: %w", err)
 	}
-	b.Trust, err = r.PKI.TrustPEM()
+	b.Trust, err = r.n.PKI.TrustPEM()
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +107,7 @@ func (r *Recovery) BootstrapFromBundle(ctx context.Context) error {
 	if embedded.HoldsMember(r.deps.EtcdConfig()) {
 		return nil // interrupted after the last step
 	}
-	info, keys, err := openSnapshot(r.Paths.Lib, r.Paths.Restored())
+	info, keys, err := openSnapshot(r.n.Paths.Lib, r.n.Paths.Restored())
 	if err != nil {
 		return err
 	}
@@ -116,14 +116,14 @@ func (r *Recovery) BootstrapFromBundle(ctx context.Context) error {
 		return err
 	}
 	g.TookOver = true // init has found the archive idle
-	self := install.SelfMember(r.Config, r.State)
-	run := ops.NewRun("restore", api.ActorPgha, r.Log, func(api.OperationLine) {})
+	self := install.SelfMember(r.n.Config, r.n.State)
+	run := ops.NewRun("restore", api.ActorPgha, r.n.Log, func(api.OperationLine) {})
 	oldDir := r.spareEtcdDir(".empty")
-	if err := r.replaceEtcd(ctx, run, r.Paths.Restored(), g, sourceState{snapshot: keys, newMember: &self}, oldDir); err != nil {
+	if err := r.replaceEtcd(ctx, run, r.n.Paths.Restored(), g, sourceState{snapshot: keys, newMember: &self}, oldDir); err != nil {
 		return err
 	}
-	r.Event(api.EventRecovery, r.Config.Name, api.ActorPgha, "cluster %s was restored from its backup on %s: generation %d",
-		r.State.ClusterName, r.Config.Name, g.Number)
+	r.n.Event(api.EventRecovery, r.n.Config.Name, api.ActorPgha, "cluster %s was restored from its backup on %s: generation %d",
+		r.n.State.ClusterName, r.n.Config.Name, g.Number)
 	// The directory was created for the first start and is empty.
 	if err := os.Remove(oldDir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove an empty directory: %w", err)

@@ -30,7 +30,7 @@ func TestBootstrapFromBundle(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The cluster had a major upgrade after the restored backup.
-	p := patroni.Prefix(lost.Config.Cluster)
+	p := patroni.Prefix(lost.n.Config.Cluster)
 	for key, value := range map[string]string{p + patroni.KeyInitialize: "7000000000000000002",
 		p + patroni.KeyHistory: "[]", lost.store(t).Prefix() + ops.KeyMajor: "kept"} {
 		if _, err := c.Put(t.Context(), key, value); err != nil {
@@ -46,7 +46,7 @@ func TestBootstrapFromBundle(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if contents.Identity.ID != lost.State.ClusterID || len(contents.Members) != 1 || contents.Members[0].Role != cluster.RoleData ||
+	if contents.Identity.ID != lost.n.State.ClusterID || len(contents.Members) != 1 || contents.Members[0].Role != cluster.RoleData ||
 		contents.Settings.Profile != founder.Settings.Profile || contents.Info.Cluster != "main" {
 		t.Errorf("left is %+v", contents)
 	}
@@ -55,7 +55,7 @@ func TestBootstrapFromBundle(t *testing.T) {
 	dir := t.TempDir()
 	paths := config.Paths{Etc: filepath.Join(dir, "etc"), Lib: filepath.Join(dir, "lib"),
 		Run: filepath.Join(dir, "run"), Log: filepath.Join(dir, "log")}
-	cfg := lost.Config
+	cfg := lost.n.Config
 	cfg.Name, cfg.Address = "m1", netip.MustParseAddr("10.0.0.7")
 	state, err := install.BeginRestore(paths, cfg, contents.RecoveryBundle, []string{"db.example.com"})
 	if err != nil {
@@ -72,32 +72,32 @@ func TestBootstrapFromBundle(t *testing.T) {
 	if err := errors.Join(os.MkdirAll(paths.Backup(), 0o750), os.WriteFile(paths.BackupSettings(), []byte("renewed"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	n := wrapNode(t, founder.Load(t, paths, node.Deps{}))
-	n.createFakeDatabase(t, "15", 7000000000000000001)
-	n.deps.ResolveUpgradeState = func(upgrade []byte, id string, chosen bool) ([]byte, error) {
+	rec := wrapNode(t, founder.Load(t, paths, node.Deps{}))
+	rec.createFakeDatabase(t, "15", 7000000000000000001)
+	rec.deps.ResolveUpgradeState = func(upgrade []byte, id string, chosen bool) ([]byte, error) {
 		return fmt.Appendf(nil, "%s %s %t", upgrade, id, chosen), nil
 	}
 	for range 2 { // the first start may be interrupted afterwards
-		if err := n.BootstrapFromBundle(t.Context()); err != nil {
+		if err := rec.BootstrapFromBundle(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c = n.startEtcd(t)
-	defer n.stopEtcd()
-	members, _, err := n.store(t).Members(t.Context())
+	c = rec.startEtcd(t)
+	defer rec.stopEtcd()
+	members, _, err := rec.store(t).Members(t.Context())
 	if err != nil || len(members) != 1 || members[0].Name != "m1" || members[0].Unproven || len(members[0].SANs) != 2 {
 		t.Errorf("the roster is %+v, %v", members, err)
 	}
-	if s, _, err := n.store(t).Settings(t.Context()); err != nil ||
+	if s, _, err := rec.store(t).Settings(t.Context()); err != nil ||
 		!slices.Equal(s.Firewall.Managers, contents.Settings.Firewall.Managers) {
 		t.Errorf("the firewall's settings are %+v, %v", s.Firewall, err)
 	}
-	if r, err := c.Get(t.Context(), n.store(t).Prefix()+"backup"); err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != "renewed" {
+	if r, err := c.Get(t.Context(), rec.store(t).Prefix()+"backup"); err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != "renewed" {
 		t.Errorf("the backups' settings are %+v, %v", r, err)
 	}
 	for key, want := range map[string]string{
 		p + patroni.KeyInitialize: "7000000000000000001", p + patroni.KeyHistory: "",
-		n.store(t).Prefix() + ops.KeyMajor: "kept 7000000000000000001 true",
+		rec.store(t).Prefix() + ops.KeyMajor: "kept 7000000000000000001 true",
 	} {
 		r, err := c.Get(t.Context(), key)
 		if err != nil || len(r.Kvs) != min(len(want), 1) || want != "" && string(r.Kvs[0].Value) != want {
@@ -105,14 +105,14 @@ func TestBootstrapFromBundle(t *testing.T) {
 		}
 	}
 	// A node that returns must learn that it was replaced.
-	if g := n.deps.SelfFence.Generation(); g.Number != 2 || !node.HasMember(g.Former, "n1") {
+	if g := rec.deps.SelfFence.Generation(); g.Number != 2 || !node.HasMember(g.Former, "n1") {
 		t.Errorf("the generation is %+v", g)
 	}
-	old, err := lost.PKI.TrustPEM()
+	old, err := lost.n.PKI.TrustPEM()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if trust, err := n.PKI.TrustPEM(); err != nil || string(trust) != string(old) {
+	if trust, err := rec.n.PKI.TrustPEM(); err != nil || string(trust) != string(old) {
 		t.Errorf("it has another CA (%v)", err)
 	}
 }
@@ -125,18 +125,18 @@ func TestBundleDuringCARotation(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	n := newTestNode(t)
-	n.bootstrap(t)
-	defer n.stopEtcd()
-	ca, err := pki.NewCA(n.State.ClusterID, n.State.ClusterName, time.Now())
+	r := newTestNode(t)
+	r.bootstrap(t)
+	defer r.stopEtcd()
+	ca, err := pki.NewCA(r.n.State.ClusterID, r.n.State.ClusterName, time.Now())
 	check(err)
 	key, err := ca.KeyPEM()
 	check(err)
-	sealed, err := cluster.EncryptCAKey(*n.EncryptionKey, n.State.ClusterID, key)
+	sealed, err := cluster.EncryptCAKey(*r.n.EncryptionKey, r.n.State.ClusterID, key)
 	check(err)
 	next := cluster.CAState{Step: 3, Phase: cluster.CADone, Certs: [][]byte{ca.CertPEM()}, Keys: [][]byte{sealed}}
-	check(n.store(t).PutCAState(t.Context(), *n.EncryptionKey, next, 0))
-	data, err := n.ExportBundle(t.Context())
+	check(r.store(t).PutCAState(t.Context(), *r.n.EncryptionKey, next, 0))
+	data, err := r.ExportBundle(t.Context())
 	check(err)
 	contents, err := OpenBundle(t.Context(), data, t.TempDir())
 	check(err)

@@ -17,7 +17,7 @@ import (
 // leaveRepository changes the new keyspace of a generation that does not continue the archive.
 func (r *Recovery) leaveRepository(ctx context.Context, c *clientv3.Client, run *ops.Run, b sourceState) (err error) {
 	var writes []clientv3.Op
-	switch store := r.NewStore(c); {
+	switch store := r.n.NewStore(c); {
 	case b.detached:
 		if err := r.detachSettings(ctx, store, run); err != nil {
 			return err

@@ -22,7 +22,7 @@ func hasOwnDisk(dir string) bool {
 
 // spareEtcdDir returns a path for new or old etcd data, on the file system of etcd's data directory.
 func (r *Recovery) spareEtcdDir(suffix string) string {
-	dir := r.Paths.Etcd()
+	dir := r.n.Paths.Etcd()
 	if hasOwnDisk(dir) {
 		dir = filepath.Join(dir, filepath.Base(dir))
 	}
@@ -52,7 +52,7 @@ func exchangeEtcdDir(fresh, dir, aside string) error {
 
 // setEtcdAside makes the stopped member start empty. It can be repeated.
 func (r *Recovery) setEtcdAside() error {
-	member, aside := filepath.Join(r.Paths.Etcd(), "member"), r.replacedEtcdDir()
+	member, aside := filepath.Join(r.n.Paths.Etcd(), "member"), r.replacedEtcdDir()
 	switch _, err := os.Lstat(member); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
@@ -60,5 +60,5 @@ func (r *Recovery) setEtcdAside() error {
 		return err
 	}
 	return errors.Join(os.RemoveAll(aside), os.Mkdir(aside, 0o700), os.Rename(member, filepath.Join(aside, "member")),
-		fsx.SyncDir(r.Paths.Etcd()))
+		fsx.SyncDir(r.n.Paths.Etcd()))
 }

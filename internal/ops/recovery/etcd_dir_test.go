@@ -29,7 +29,7 @@ func TestExchangeEtcdDirStaysOnLinkedDisk(t *testing.T) {
 
 func TestSetEtcdAside(t *testing.T) {
 	r := newRepositoryRig(t)
-	r.write(filepath.Join(r.Paths.Etcd(), "member", "db"), "")
+	r.write(filepath.Join(r.n.Paths.Etcd(), "member", "db"), "")
 	must.Succeed(t, r.setEtcdAside())
 	if _, err := os.Stat(filepath.Join(r.replacedEtcdDir(), "member", "db")); err != nil {
 		t.Errorf("the data was not moved: %v", err)
@@ -41,14 +41,15 @@ func TestUnreadableEtcdDirIsNotEmpty(t *testing.T) {
 	earlier := filepath.Join(r.replacedEtcdDir(), "member")
 	r.write(earlier, "")
 	must.Succeed(t, r.setEtcdAside()) // a repetition finds no data
-	r.write(r.Paths.Etcd(), "")       // nothing below a file can be read, not even by root
+	r.write(r.n.Paths.Etcd(), "")     // nothing below a file can be read, not even by root
 	if err := r.setEtcdAside(); err == nil {
 		t.Error("the data was moved")
 	}
 	if _, err := os.Stat(earlier); err != nil {
 		t.Errorf("the earlier copy was not kept: %v", err)
 	}
-	if !embedded.MayHoldMember(embedded.Config{DataDir: r.Paths.Etcd()}) || embedded.MayHoldMember(embedded.Config{DataDir: t.TempDir()}) {
+	if !embedded.MayHoldMember(embedded.Config{DataDir: r.n.Paths.Etcd()}) ||
+		embedded.MayHoldMember(embedded.Config{DataDir: t.TempDir()}) {
 		t.Error("an unreadable directory is not told from an empty one")
 	}
 }

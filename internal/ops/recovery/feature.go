@@ -30,5 +30,5 @@ func (r *Recovery) Feature() ops.Feature {
 func (r *Recovery) moveCommand(req api.SiteMoveRequest) ops.CommandLine {
 	line := ops.CommandLine("pgha site move").Flag("allow-data-loss", req.AllowDataLoss).Flag("take-over", req.Repository.TakeOver).
 		Flag("overrule", req.Repository.Overrule).Flag("no-replay", req.Repository.NoReplay)
-	return (line + " # on").Arg(r.Config.Name)
+	return (line + " # on").Arg(r.n.Config.Name)
 }

@@ -51,20 +51,23 @@ func (r *Recovery) Follow(ctx context.Context, g selffence.Generation) error {
 	if err := r.deps.SelfFence.JoinGeneration(g, peer.PeerURL()); err != nil {
 		return err
 	}
-	r.Event(api.EventRecovery, r.Config.Name, api.ActorPgha, "%s follows generation %d, which %s started", r.Config.Name, g.Number, g.By)
+	r.n.Event(api.EventRecovery, r.n.Config.Name, api.ActorPgha, "%s follows generation %d, which %s started",
+		r.n.Config.Name, g.Number, g.By)
 	return nil
 }
 
 // requestSeat returns the data node that has added this node to g's etcd cluster.
 func (r *Recovery) requestSeat(ctx context.Context, g selffence.Generation) (cluster.Member, error) {
-	candidates := slices.DeleteFunc(r.OtherMembers(), func(m cluster.Member) bool { return m.Role != cluster.RoleData || m.Site != g.Site })
+	candidates := slices.DeleteFunc(r.n.OtherMembers(), func(m cluster.Member) bool {
+		return m.Role != cluster.RoleData || m.Site != g.Site
+	})
 	if i := slices.IndexFunc(candidates, func(m cluster.Member) bool { return m.Name == g.By }); i > 0 {
 		candidates[0], candidates[i] = candidates[i], candidates[0]
 	}
 	err := errors.New("no data node of the active site is known here: run pgha reset, and join again")
 	for _, m := range candidates {
 		callCtx, cancel := context.WithTimeout(ctx, followTimeout)
-		err = r.Peers.Call(callCtx, http.MethodPost, m.APIAddr(), pathFollow, followRequest{g.ID}, nil)
+		err = r.n.Peers.Call(callCtx, http.MethodPost, m.APIAddr(), pathFollow, followRequest{g.ID}, nil)
 		cancel()
 		if err == nil {
 			return m, nil
@@ -78,7 +81,7 @@ func (r *Recovery) requestSeat(ctx context.Context, g selffence.Generation) (clu
 
 func (r *Recovery) followHandler(w http.ResponseWriter, request *http.Request) {
 	var req followRequest
-	id, err := r.Caller(request)
+	id, err := r.n.Caller(request)
 	if err == nil {
 		err = api.Read(w, request, &req)
 	}
@@ -95,12 +98,12 @@ func (r *Recovery) addFollower(ctx context.Context, name string, req followReque
 	}
 	ctx, cancel := context.WithTimeout(ctx, followTimeout)
 	defer cancel()
-	m, err := r.Member(name)
+	m, err := r.n.Member(name)
 	if err != nil {
 		return err
 	}
 	// The follower may still run a primary, whose Patroni would take a vacant leader key.
-	if l, err := r.Leadership(ctx); err != nil || l.Serving() == "" {
+	if l, err := r.n.Leadership(ctx); err != nil || l.Serving() == "" {
 		return cluster.Errorf(cluster.CodeConflict, "the new generation has no primary yet")
 	}
 	q := &r.followers

@@ -23,7 +23,7 @@ func (r *Recovery) forkAndBegin(ctx context.Context, run *ops.Run, number uint64
 			return api.RecoverResult{}, err
 		}
 		run.IfAborted("no generation has begun, but this node's data has left the cluster's timeline and only seems to be the newest: "+
-			"repeat the command, or continue on a member that has returned and run pgha reinit %s", r.Config.Name)
+			"repeat the command, or continue on a member that has returned and run pgha reinit %s", r.n.Config.Name)
 		if err := recheck(); err != nil {
 			return api.RecoverResult{}, err
 		}
@@ -39,9 +39,9 @@ func (r *Recovery) forkAndBegin(ctx context.Context, run *ops.Run, number uint64
 func (r *Recovery) forkData(ctx context.Context, run *ops.Run, b sourceState) error {
 	v := b.repository
 	f := ops.Fork{Follow: uint32(v.end.Timeline), Rewound: v.isAhead(), Detached: b.detached}
-	f.Above = uint32(r.newestTimeline(v) + timelineDistance(r.Config.Name, r.OtherMembers()) - 1)
+	f.Above = uint32(r.newestTimeline(v) + timelineDistance(r.n.Config.Name, r.n.OtherMembers()) - 1)
 	if b.data.replay {
-		f.Follow, f.RestoreCommand = v.newer.Timeline, v.store.ReplayCommand(r.Config.Postgres.DataDir, v.repo)
+		f.Follow, f.RestoreCommand = v.newer.Timeline, v.store.ReplayCommand(r.n.Config.Postgres.DataDir, v.repo)
 		// The last file may hold only the start of a record.
 		f.MustReach = (v.end.LSN/v.end.SegmentSize + uint64(max(v.newer.Files-2, 0))) * v.end.SegmentSize
 		run.Report("replaying the archived WAL until %s", formatTime(v.newer.Reaches))
@@ -59,7 +59,7 @@ func (r *Recovery) forkData(ctx context.Context, run *ops.Run, b sourceState) er
 // deleteConflictingWAL deletes the files of old timelines that would block archiving. After its shutdown on the new timeline, the
 // data needs none of them. Marking them as archived would not do, because a promotion queues them again.
 func (r *Recovery) deleteConflictingWAL(ctx context.Context, v repositoryView) error {
-	wal := filepath.Join(r.Config.Postgres.DataDir, "pg_wal")
+	wal := filepath.Join(r.n.Config.Postgres.DataDir, "pg_wal")
 	entries, err := os.ReadDir(wal)
 	if err != nil {
 		return fmt.Errorf("list WAL: %w", err)

@@ -67,14 +67,14 @@ func loadSelfFence(t *testing.T, n *node.Node) *selffence.Monitor {
 }
 
 func (a *testNode) config() embedded.Config {
-	bundle, self := a.PKI.BundlePath(pki.RoleNode), a.self()
+	bundle, self := a.n.PKI.BundlePath(pki.RoleNode), a.self()
 	return embedded.Config{
-		Name: self.Name, DataDir: a.Paths.Etcd(), PeerURL: self.PeerURL(), CertFile: bundle, KeyFile: bundle, CAFile: a.PKI.CAPath(),
-		Token: a.State.ClusterID, InitialCluster: map[string]string{}, Bootstrap: true, WALSegmentBytes: 1 << 20, Log: discardLog(),
+		Name: self.Name, DataDir: a.n.Paths.Etcd(), PeerURL: self.PeerURL(), CertFile: bundle, KeyFile: bundle, CAFile: a.n.PKI.CAPath(),
+		Token: a.n.State.ClusterID, InitialCluster: map[string]string{}, Bootstrap: true, WALSegmentBytes: 1 << 20, Log: discardLog(),
 	}
 }
 
-func (a *testNode) self() cluster.Member { return install.SelfMember(a.Config, a.State) }
+func (a *testNode) self() cluster.Member { return install.SelfMember(a.n.Config, a.n.State) }
 
 func (a *testNode) startEtcd(t *testing.T) *clientv3.Client {
 	t.Helper()
@@ -89,14 +89,14 @@ func (a *testNode) startEtcd(t *testing.T) *clientv3.Client {
 		t.Fatal(err)
 	}
 	a.srv = srv
-	a.SetEtcd(srv.Client(), cluster.NewStore(srv.Client(), a.State.ClusterID).WithKey(a.EncryptionKey))
+	a.n.SetEtcd(srv.Client(), cluster.NewStore(srv.Client(), a.n.State.ClusterID).WithKey(a.n.EncryptionKey))
 	return srv.Client()
 }
 
 func (a *testNode) stopEtcd() {
 	a.srv.Stop()
 	a.srv = nil
-	a.SetEtcd(nil, nil)
+	a.n.SetEtcd(nil, nil)
 }
 
 // bootstrap starts etcd and writes the cluster's initial keys.
@@ -104,15 +104,15 @@ func (a *testNode) bootstrap(t *testing.T) *clientv3.Client {
 	t.Helper()
 	wait.NoLeaks(t)
 	c := a.startEtcd(t)
-	secrets, err := os.ReadFile(a.Paths.Secrets())
+	secrets, err := os.ReadFile(a.n.Paths.Secrets())
 	if err != nil {
 		t.Fatal(err)
 	}
-	caKey, err := os.ReadFile(a.Paths.SealedCAKey())
+	caKey, err := os.ReadFile(a.n.Paths.SealedCAKey())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := a.store(t).Create(t.Context(), a.State.Identity(), a.self(), *a.State.Settings, secrets, caKey); err != nil {
+	if err := a.store(t).Create(t.Context(), a.n.State.Identity(), a.self(), *a.n.State.Settings, secrets, caKey); err != nil {
 		t.Fatal(err)
 	}
 	return c
@@ -120,7 +120,7 @@ func (a *testNode) bootstrap(t *testing.T) *clientv3.Client {
 
 func (a *testNode) store(t *testing.T) *cluster.Store {
 	t.Helper()
-	s, err := a.Store()
+	s, err := a.n.Store()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,7 +133,7 @@ func discardLog() *slog.Logger { return slog.New(slog.DiscardHandler) }
 func (a *testNode) createFakeDatabase(t *testing.T, major string, systemID uint64) {
 	t.Helper()
 	dir := t.TempDir()
-	a.Config.Postgres.DataDir = dir
+	a.n.Config.Postgres.DataDir = dir
 	control := binary.NativeEndian.AppendUint64(nil, systemID)
 	for _, n := range []uint32{1300, 202209061, 1} {
 		control = binary.NativeEndian.AppendUint32(control, n)
@@ -150,10 +150,10 @@ func (a *testNode) createFakeDatabase(t *testing.T, major string, systemID uint6
 
 // A new generation keeps the cluster's state, drops stale keys, and does not grant the gate to any node by default.
 func TestReplaceEtcd(t *testing.T) {
-	n := newTestNode(t)
-	c := n.bootstrap(t)
-	store := n.store(t)
-	lost := n.self()
+	rec := newTestNode(t)
+	c := rec.bootstrap(t)
+	store := rec.store(t)
+	lost := rec.self()
 	lost.Name, lost.Addr = "n2", netip.MustParseAddr("127.0.0.9")
 	if err := store.PutMember(t.Context(), lost); err != nil {
 		t.Fatal(err)
@@ -164,11 +164,11 @@ func TestReplaceEtcd(t *testing.T) {
 	if err := store.PutMember(t.Context(), unread); err != nil {
 		t.Fatal(err)
 	}
-	p := patroni.Prefix(n.Config.Cluster)
+	p := patroni.Prefix(rec.n.Config.Cluster)
 	preserved := map[string]string{p + "config": `{"ttl":60}`, p + "initialize": "7000000000000000001"}
 	preserved[p+"history"] = `[[1,100,"promotion"]]`
 	stale := []string{p + "leader", p + "members/n1", p + "members/n2", p + "failover", p + "sync", p + "status", p + "optime/leader",
-		store.Prefix() + "tokens/00", ops.LockKey(n.Node)}
+		store.Prefix() + "tokens/00", ops.LockKey(rec.n)}
 	put := func(key, value string) {
 		t.Helper()
 		if _, err := c.Put(t.Context(), key, value); err != nil {
@@ -182,53 +182,53 @@ func TestReplaceEtcd(t *testing.T) {
 		put(key, value)
 	}
 	record := gate.Record{Owner: "n2", Epoch: 7, Seq: 100, PromiseMS: 2500, State: gate.Open, LastOpened: "n2"}
-	put(n.GateKey(), record.Encode())
-	file, err := n.saveSnapshot(t.Context(), reasonManual)
+	put(rec.n.GateKey(), record.Encode())
+	file, err := rec.saveSnapshot(t.Context(), reasonManual)
 	if err != nil {
 		t.Fatal(err)
 	}
 	// Since then the gate has moved on, and a password was changed.
 	record.Epoch, record.Owner, record.LastOpened = 9, "n1", "n2"
-	put(n.GateKey(), record.Encode())
+	put(rec.n.GateKey(), record.Encode())
 	put(store.Prefix()+"secrets", "new")
-	keys, _, err := n.currentKeys(t.Context())
+	keys, _, err := rec.currentKeys(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, snapshot, err := openSnapshot(n.Paths.Lib, file)
+	_, snapshot, err := openSnapshot(rec.n.Paths.Lib, file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.stopEtcd()
-	n.SetWorld(node.World{Members: []cluster.Member{n.self(), lost}})
-	if n.hasAddressChanged() {
+	rec.stopEtcd()
+	rec.n.SetWorld(node.World{Members: []cluster.Member{rec.self(), lost}})
+	if rec.hasAddressChanged() {
 		t.Error("the node has moved, it says")
 	}
-	n.Config.Address = netip.MustParseAddr("127.0.0.2") // all hosts have new addresses
-	if !n.hasAddressChanged() {
+	rec.n.Config.Address = netip.MustParseAddr("127.0.0.2") // all hosts have new addresses
+	if !rec.hasAddressChanged() {
 		t.Error("the node has not moved, it says")
 	}
 	g := selffence.Generation{Number: 2, ID: "x", At: time.Now().UTC().Truncate(time.Second), By: "n1", Former: []cluster.Member{lost}}
 	o := ops.NewRun("snapshot-restore", "root@n1", discardLog(), func(api.OperationLine) {})
-	oldDir := n.Paths.Etcd() + "-old"
+	oldDir := rec.n.Paths.Etcd() + "-old"
 	// Leftovers of an interrupted attempt must not interfere.
-	if err := os.MkdirAll(filepath.Join(n.Paths.Etcd()+".new", "member"), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(rec.n.Paths.Etcd()+".new", "member"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	b := sourceState{keys: keys, snapshot: snapshot, members: []cluster.Member{n.self(), lost},
+	b := sourceState{keys: keys, snapshot: snapshot, members: []cluster.Member{rec.self(), lost},
 		memberIDs: map[string]uint64{lost.PeerURL(): 42}}
-	if err := n.replaceEtcd(t.Context(), o, file, g, b, oldDir); err != nil {
+	if err := rec.replaceEtcd(t.Context(), o, file, g, b, oldDir); err != nil {
 		t.Fatal(err)
 	}
-	if m := n.World().Members; len(m) != 1 || m[0].Name != n.Config.Name {
+	if m := rec.n.World().Members; len(m) != 1 || m[0].Name != rec.n.Config.Name {
 		t.Errorf("the node goes on with the node list %v", m)
 	}
-	if n.deps.SelfFence.Generation().Number != 2 {
-		t.Errorf("the node is of generation %d", n.deps.SelfFence.Generation().Number)
+	if rec.deps.SelfFence.Generation().Number != 2 {
+		t.Errorf("the node is of generation %d", rec.deps.SelfFence.Generation().Number)
 	}
 
-	c = n.startEtcd(t)
-	store = n.store(t)
+	c = rec.startEtcd(t)
+	store = rec.store(t)
 	get := func(key string) string {
 		t.Helper()
 		r, err := c.Get(t.Context(), key)
@@ -257,7 +257,7 @@ func TestReplaceEtcd(t *testing.T) {
 	if v := get(store.Prefix() + "secrets"); v != "new" {
 		safety.WrongRestoredData.Errorf(t, "the snapshot has brought older secrets back: %q", v)
 	}
-	got, err := gate.ParseRecord([]byte(get(n.GateKey())))
+	got, err := gate.ParseRecord([]byte(get(rec.n.GateKey())))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -272,7 +272,7 @@ func TestReplaceEtcd(t *testing.T) {
 		t.Errorf("the generation in etcd is %+v", stored)
 	}
 	members, _, err := store.Members(t.Context())
-	if err != nil || len(members) != 1 || members[0].Name != n.Config.Name || members[0].Addr != n.Config.Address {
+	if err != nil || len(members) != 1 || members[0].Name != rec.n.Config.Name || members[0].Addr != rec.n.Config.Address {
 		t.Errorf("the roster is %v (%v)", members, err)
 	}
 	former, err := store.FormerMembers(t.Context())
@@ -289,7 +289,7 @@ func TestReplaceEtcd(t *testing.T) {
 	if !strings.HasPrefix(o.AbortState(), "generation 2 may have begun") {
 		t.Errorf("an error after the exchange would say that %s", o.AbortState())
 	}
-	for _, leftover := range []string{n.Paths.Etcd() + ".new", filepath.Join(n.Paths.Lib, "recover.db")} {
+	for _, leftover := range []string{rec.n.Paths.Etcd() + ".new", filepath.Join(rec.n.Paths.Lib, "recover.db")} {
 		if _, err := os.Stat(leftover); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("%s was left: %v", leftover, err)
 		}
@@ -299,21 +299,21 @@ func TestReplaceEtcd(t *testing.T) {
 	}
 
 	// A node that may not run etcd recovers directly from its data directory.
-	n.stopEtcd()
+	rec.stopEtcd()
 	// An attempt was interrupted between the swap and the move of the old etcd. Only the keyspace lists the members that the last
 	// generation lost.
-	if err := os.CopyFS(n.Paths.Etcd()+".new", os.DirFS(oldDir)); err != nil {
+	if err := os.CopyFS(rec.n.Paths.Etcd()+".new", os.DirFS(oldDir)); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(n.Paths.Generation(), []byte(`{"own":{"number":2,"id":"x"},"barred":{"kind":"older"}}`), 0o600); err != nil {
+	if err := os.WriteFile(rec.n.Paths.Generation(), []byte(`{"own":{"number":2,"id":"x"},"barred":{"kind":"older"}}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n.deps.SelfFence = loadSelfFence(t, n.Node)
-	g = selffence.Generation{Number: 3, ID: "y", At: g.At, By: n.Config.Name}
-	if err := n.replaceEtcd(t.Context(), o, "", g, sourceState{members: members}, oldDir+"-2"); err != nil {
+	rec.deps.SelfFence = loadSelfFence(t, rec.n)
+	g = selffence.Generation{Number: 3, ID: "y", At: g.At, By: rec.n.Config.Name}
+	if err := rec.replaceEtcd(t.Context(), o, "", g, sourceState{members: members}, oldDir+"-2"); err != nil {
 		t.Fatal(err)
 	}
-	reloaded := loadSelfFence(t, n.Node)
+	reloaded := loadSelfFence(t, rec.n)
 	if f := reloaded.Generation().Former; len(f) != 2 || !node.HasMember(f, "n2") || !node.HasMember(f, "n3") {
 		t.Errorf("after a restart, without a majority, it knows the former members %v", f)
 	}
@@ -323,12 +323,12 @@ func TestReplaceEtcd(t *testing.T) {
 	if reloaded.Fenced() != nil || reloaded.Generation().Number != 3 {
 		t.Errorf("after a restart it is of generation %d, barred %+v", reloaded.Generation().Number, reloaded.Fenced())
 	}
-	c = n.startEtcd(t)
+	c = rec.startEtcd(t)
 	if v := get("k"); v != "v" {
 		safety.WrongRestoredData.Errorf(t, "k is %q", v)
 	}
 	// The records of the members lost earlier are unchanged.
-	if reloaded, err := n.store(t).FormerMembers(t.Context()); err != nil || len(reloaded) != 2 ||
+	if reloaded, err := rec.store(t).FormerMembers(t.Context()); err != nil || len(reloaded) != 2 ||
 		!strings.Contains(reloaded[0].Why, "generation 2") {
 		t.Errorf("former members are %+v (%v)", reloaded, err)
 	}
@@ -336,8 +336,8 @@ func TestReplaceEtcd(t *testing.T) {
 
 // A snapshot of another cluster must change nothing.
 func TestReplaceEtcdRefusesOtherCluster(t *testing.T) {
-	n := newTestNode(t)
-	c := n.bootstrap(t)
+	r := newTestNode(t)
+	c := r.bootstrap(t)
 	other := cluster.Root + "11111111-1111-4111-8111-111111111111/identity"
 	if _, err := c.Delete(t.Context(), cluster.Root, clientv3.WithPrefix()); err != nil {
 		t.Fatal(err)
@@ -345,19 +345,19 @@ func TestReplaceEtcdRefusesOtherCluster(t *testing.T) {
 	if _, err := c.Put(t.Context(), other, "{}"); err != nil {
 		t.Fatal(err)
 	}
-	file, err := n.saveSnapshot(t.Context(), reasonManual)
+	file, err := r.saveSnapshot(t.Context(), reasonManual)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := openSnapshot(n.Paths.Lib, file); !errors.Is(err, snapfile.ErrCorrupt) {
+	if _, _, err := openSnapshot(r.n.Paths.Lib, file); !errors.Is(err, snapfile.ErrCorrupt) {
 		t.Errorf("a snapshot that holds another cluster than it says: %v", err)
 	}
-	n.stopEtcd()
+	r.stopEtcd()
 	o := ops.NewRun("snapshot-restore", "root@n1", discardLog(), func(api.OperationLine) {})
-	if err := n.replaceEtcd(t.Context(), o, file, selffence.Generation{Number: 2}, sourceState{}, n.Paths.Etcd()+"-old"); err == nil {
+	if err := r.replaceEtcd(t.Context(), o, file, selffence.Generation{Number: 2}, sourceState{}, r.n.Paths.Etcd()+"-old"); err == nil {
 		t.Error("another cluster's keyspace was put in place")
 	}
-	if _, err := os.Stat(n.Paths.Etcd() + "-old"); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(r.n.Paths.Etcd() + "-old"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the etcd directory was moved: %v", err)
 	}
 }

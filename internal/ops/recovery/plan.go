@@ -132,9 +132,10 @@ type sourceState struct {
 
 // planRecovery runs all preflight checks and changes nothing.
 func (r *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (api.RecoverPlan, sourceState, error) {
-	p := api.RecoverPlan{Node: r.Config.Name, Cluster: r.State.ClusterName, Lost: []string{}}
+	p := api.RecoverPlan{Node: r.n.Config.Name, Cluster: r.n.State.ClusterName, Lost: []string{}}
 	o := recoverObservation{
-		self: r.Config.Name, clusterID: r.State.ClusterID, witness: r.Config.Role != cluster.RoleData, dataNodes: r.DataNodes(), req: req,
+		self: r.n.Config.Name, clusterID: r.n.State.ClusterID, witness: r.n.Config.Role != cluster.RoleData,
+		dataNodes: r.n.DataNodes(), req: req,
 	}
 	if b := r.deps.SelfFence.Fenced(); b != nil {
 		o.diskRolledBack = b.Kind == selffence.KindDiskRolledBack
@@ -143,7 +144,7 @@ func (r *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 	}
 	if removal := r.deps.SelfFence.Removal(); removal != nil && !o.replaced {
 		o.diskRolledBack = false // the cluster has gone on without this node
-		o.outOfService = removal.Text(r.State.ClusterName) + ": " + config.RemovalRemedy
+		o.outOfService = removal.Text(r.n.State.ClusterName) + ": " + config.RemovalRemedy
 	}
 	if o.outOfService == "" {
 		r.awaitEtcd(ctx)
@@ -153,9 +154,9 @@ func (r *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 	if err != nil {
 		o.etcdProblem = err.Error()
 	}
-	if w := r.World(); req.File == "" && !w.IsRemote(r.Config.Name) && !r.hasAddressChanged() && o.outOfService == "" && !req.Detach {
+	if w := r.n.World(); req.File == "" && !w.IsRemote(r.n.Config.Name) && !r.hasAddressChanged() && o.outOfService == "" && !req.Detach {
 		// Remote members have no vote and cannot be promoted, so they are no obstacle.
-		b.kept = slices.DeleteFunc(r.OtherMembers(), func(m cluster.Member) bool { return !w.Settings.IsRemote(m) })
+		b.kept = slices.DeleteFunc(r.n.OtherMembers(), func(m cluster.Member) bool { return !w.Settings.IsRemote(m) })
 	}
 	if req.File != "" {
 		if err := r.planRestore(req.File, &o, &b); err != nil {
@@ -164,9 +165,9 @@ func (r *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 		p.Snapshot = o.snapshot
 	}
 	o.commits, o.databaseProblem = r.coverage(b), r.databaseProblem()
-	others := slices.DeleteFunc(slices.Clone(b.members), func(m cluster.Member) bool { return m.Name == r.Config.Name })
+	others := slices.DeleteFunc(slices.Clone(b.members), func(m cluster.Member) bool { return m.Name == r.n.Config.Name })
 	// Add the members that this node knows, which may have joined after the snapshot.
-	for _, m := range r.OtherMembers() {
+	for _, m := range r.n.OtherMembers() {
 		if !node.HasMember(others, m.Name) {
 			others = append(others, m)
 		}
@@ -181,7 +182,7 @@ func (r *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 	if b.lacksData {
 		p.Warnings = append(p.Warnings, "the cluster has no primary until its data is restored from the backups")
 	}
-	if r.World().Settings.Strict && !req.Detach {
+	if r.n.World().Settings.Strict && !req.Detach {
 		p.Warnings = append(p.Warnings, "in strict mode, writes wait until a second data node has joined")
 	}
 	p.Refusal = decideRecover(o)
@@ -194,7 +195,7 @@ func (r *Recovery) planData(ctx context.Context, o *recoverObservation, b *sourc
 	switch {
 	case o.witness || len(o.reachable) > 0: // refused anyway
 	case b.detached:
-		end, _ := pgdata.FindWALEnd(ctx, r.Config.Postgres.DataDir) // databaseProblem names the cause
+		end, _ := pgdata.FindWALEnd(ctx, r.n.Config.Postgres.DataDir) // databaseProblem names the cause
 		b.repository, b.data = repositoryView{end: end}, dataStep{fork: true}
 	case b.lacksData:
 		b.repository = r.readRepository(ctx)
@@ -210,12 +211,12 @@ func (r *Recovery) planData(ctx context.Context, o *recoverObservation, b *sourc
 // probeInService is [probeMembers] without the members that say that they neither vote nor serve.
 func (r *Recovery) probeInService(ctx context.Context, members []cluster.Member) (reachable, warnings []string) {
 	members = slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool {
-		return m.Addr == r.Config.Address // this node has taken over that member's address
+		return m.Addr == r.n.Config.Address // this node has taken over that member's address
 	})
 	if reachable, warnings = probeMembers(ctx, members); len(reachable) == 0 {
 		return nil, warnings
 	}
-	reports := r.Peers.FetchReports(ctx, members)
+	reports := r.n.Peers.FetchReports(ctx, members)
 	return probeMembers(ctx, slices.DeleteFunc(members, func(m cluster.Member) bool {
 		report := reports[m.Name]
 		return report.OutOfService != "" || report.ActiveConditions().Has(api.CodeFenced) // version 0.5.0 has only the condition
@@ -236,7 +237,7 @@ func reachableText(reachable []string) string {
 
 // readLocalState reads this node's etcd. After an error, the result has everything but the keys.
 func (r *Recovery) readLocalState(ctx context.Context) (sourceState, error) {
-	b := sourceState{members: r.World().Members, lastKnown: r.LastKnown(), memberIDs: map[string]uint64{}}
+	b := sourceState{members: r.n.World().Members, lastKnown: r.n.LastKnown(), memberIDs: map[string]uint64{}}
 	if srv := r.deps.Etcd(); srv != nil {
 		if st, err := srv.Status(ctx); err == nil {
 			for _, m := range st.Members {
@@ -261,17 +262,17 @@ func unreadableEtcdText(cause string) string {
 
 // planRestore adds the snapshot's contents to o and b.
 func (r *Recovery) planRestore(file string, o *recoverObservation, b *sourceState) error {
-	info, keys, err := openSnapshot(r.Paths.Lib, file)
+	info, keys, err := openSnapshot(r.n.Paths.Lib, file)
 	if err != nil {
 		return &cluster.Error{Code: cluster.CodeBadRequest, Message: err.Error()}
 	}
 	o.snapshot, b.snapshot = &info, keys
-	if info.ClusterID != r.State.ClusterID {
+	if info.ClusterID != r.n.State.ClusterID {
 		return nil
 	}
 	b.members = nil
 	for key, value := range keys {
-		if !strings.HasPrefix(key, cluster.Root+r.State.ClusterID+"/members/") {
+		if !strings.HasPrefix(key, cluster.Root+r.n.State.ClusterID+"/members/") {
 			continue
 		}
 		var m cluster.Member
@@ -280,8 +281,8 @@ func (r *Recovery) planRestore(file string, o *recoverObservation, b *sourceStat
 		}
 		b.members = append(b.members, m)
 	}
-	o.inSnapshot = node.HasMember(b.members, r.Config.Name)
-	all, err := api.ListSnapshots(r.Paths)
+	o.inSnapshot = node.HasMember(b.members, r.n.Config.Name)
+	all, err := api.ListSnapshots(r.n.Paths)
 	if err != nil {
 		return err
 	}
@@ -314,13 +315,13 @@ func (r *Recovery) nextGeneration(s *api.SnapshotInfo, v repositoryView) uint64 
 // hasAddressChanged reports whether the member list has a stale address for this node. The node is then unreachable, even if it
 // has a quorum as the only voter.
 func (r *Recovery) hasAddressChanged() bool {
-	return slices.ContainsFunc(r.World().Members,
-		func(m cluster.Member) bool { return m.Name == r.Config.Name && m.Addr != r.Config.Address })
+	return slices.ContainsFunc(r.n.World().Members,
+		func(m cluster.Member) bool { return m.Name == r.n.Config.Name && m.Addr != r.n.Config.Address })
 }
 
 // hasQuorum reports whether etcd serves a linearizable read.
 func (r *Recovery) hasQuorum(ctx context.Context) bool {
-	store, err := r.Store()
+	store, err := r.n.Store()
 	if err != nil {
 		return false
 	}
@@ -360,10 +361,10 @@ func (r *Recovery) updateLastKnown(keys map[string][]byte, revision int64, k nod
 	for key, value := range keys {
 		kvs = append(kvs, patroni.KV{Key: key, Value: value})
 	}
-	v, _ := patroni.ParseView(r.Config.Cluster, kvs) // invalid keys yield zero values
+	v, _ := patroni.ParseView(r.n.Config.Cluster, kvs) // invalid keys yield zero values
 	k.Leader, k.Sync, k.Optime = v.Leader, v.Sync, v.Status.Optime
 	k.Async = !v.Synchronous()
-	if record, err := gate.ParseRecord(keys[r.GateKey()]); err == nil {
+	if record, err := gate.ParseRecord(keys[r.n.GateKey()]); err == nil {
 		k.Record = &record
 	} else {
 		k.Record = nil
@@ -374,21 +375,21 @@ func (r *Recovery) updateLastKnown(keys map[string][]byte, revision int64, k nod
 
 // databaseProblem returns the reason why the local database is unusable, or "".
 func (r *Recovery) databaseProblem() string {
-	if r.Config.Role != cluster.RoleData {
+	if r.n.Config.Role != cluster.RoleData {
 		return ""
 	}
-	info, err := patroni.InspectDataDir(r.Config.Postgres.DataDir)
+	info, err := patroni.InspectDataDir(r.n.Config.Postgres.DataDir)
 	switch {
 	case err != nil:
 		return "this node's database cannot be read: " + err.Error()
 	case info.Unfinished != "": // CheckStartable names it
 	case info.SystemID == "":
-		return fmt.Sprintf("this node has no database in %s: it never had, or has lost, its copy of the data", r.Config.Postgres.DataDir)
+		return fmt.Sprintf("this node has no database in %s: it never had, or has lost, its copy of the data", r.n.Config.Postgres.DataDir)
 	case info.Running && r.deps.WALPosition() != 0: // PostgreSQL answers queries
 		return ""
 	}
 	const cannotStart = "PostgreSQL cannot start on this node, so the recovered cluster would have no primary"
-	if err := patroni.CheckStartable(r.Config.Postgres.DataDir); err != nil {
+	if err := patroni.CheckStartable(r.n.Config.Postgres.DataDir); err != nil {
 		return fmt.Sprintf("%s: %v", cannotStart, err)
 	}
 	if r.deps.StartFailure != nil {

@@ -19,10 +19,10 @@ import (
 
 // A stopped member's database may be older than the state that this node recorded.
 func TestUpdateLastKnownIgnoresStaleKeys(t *testing.T) {
-	n := newTestNode(t)
-	keys := map[string][]byte{patroni.Prefix(n.Config.Cluster) + patroni.KeyLeader: []byte("n2")}
+	r := newTestNode(t)
+	keys := map[string][]byte{patroni.Prefix(r.n.Config.Cluster) + patroni.KeyLeader: []byte("n2")}
 	for revision, want := range map[int64]string{9: "n1", 10: "n2", 11: "n2"} {
-		if k := n.updateLastKnown(keys, revision, node.KnownState{Revision: 10, Leader: "n1"}); k.Leader != want {
+		if k := r.updateLastKnown(keys, revision, node.KnownState{Revision: 10, Leader: "n1"}); k.Leader != want {
 			t.Errorf("at revision %d: %q leads, want %q", revision, k.Leader, want)
 		}
 	}
@@ -31,17 +31,18 @@ func TestUpdateLastKnownIgnoresStaleKeys(t *testing.T) {
 // Status, the plan of a recovery, its guard and the guard of a site move must agree on whether commits may be lost.
 func TestLossNeedsFlag(t *testing.T) {
 	type rig = *repositoryRig
-	n := wrapNode(t, founder.New(t, node.Deps{Report: func(context.Context) api.Report { return api.Report{} }}))
-	etcd := n.bootstrap(t)
-	n.SetEtcd(nil, nil) // no quorum
-	self, lost := n.self(), cluster.Member{Name: "n2", Role: cluster.RoleData, Addr: n.Config.Address, Version: api.Version}
+	rec := wrapNode(t, founder.New(t, node.Deps{Report: func(context.Context) api.Report { return api.Report{} }}))
+	etcd := rec.bootstrap(t)
+	rec.n.SetEtcd(nil, nil) // no quorum
+	self, lost := rec.self(), cluster.Member{Name: "n2", Role: cluster.RoleData, Addr: rec.n.Config.Address, Version: api.Version}
 	self.Site = "west"
-	n.SetWorld(node.World{Members: []cluster.Member{self, lost}})
-	prefix := patroni.Prefix(n.Config.Cluster)
+	rec.n.SetWorld(node.World{Members: []cluster.Member{self, lost}})
+	prefix := patroni.Prefix(rec.n.Config.Cluster)
 	testetcd.Put(t, etcd, prefix+patroni.KeyConfig, `{"synchronous_mode": true}`)
 	acknowledge := func(lsn uint64) {
 		mark := gate.Watermark{Position: gate.Position{Timeline: 1, LSN: lsn}}
-		testetcd.Put(t, etcd, n.GateKey(), gate.Record{Owner: "n1", LastOpened: "n1", PromiseMS: 1, State: gate.Open, Acked: mark}.Encode())
+		testetcd.Put(t, etcd, rec.n.GateKey(),
+			gate.Record{Owner: "n1", LastOpened: "n1", PromiseMS: 1, State: gate.Open, Acked: mark}.Encode())
 	}
 	for loss, change := range map[string]func(rig){
 		"":                              func(rig) {},
@@ -50,18 +51,18 @@ func TestLossNeedsFlag(t *testing.T) {
 		"its WAL ends before":           func(rig) { acknowledge(2 * rigSegmentSize) },
 	} {
 		acknowledge(rigCheckpoint + recordSize)
-		change(addRepository(t, n.Recovery))
-		source := n.examineSource(t.Context())
+		change(addRepository(t, rec.Recovery))
+		source := rec.examineSource(t.Context())
 		if source.Complete != (loss == "") || !strings.Contains(source.Text, loss) {
 			t.Errorf("%q: status says %+v", loss, source)
 		}
 		for _, hasFlag := range []bool{false, true} {
 			isRefused := loss != "" && !hasFlag
-			p, _, err := n.planRecovery(t.Context(), api.RecoverRequest{AllowDataLoss: hasFlag})
+			p, _, err := rec.planRecovery(t.Context(), api.RecoverRequest{AllowDataLoss: hasFlag})
 			if err != nil || p.Complete != source.Complete || p.Holds != source.Text || (p.Refusal != "") != isRefused {
 				t.Errorf("%q, flag %t: the plan is %+v (%v)", loss, hasFlag, p, err)
 			}
-			_, err = n.checkMove(t.Context(), api.SiteMoveRequest{AllowDataLoss: hasFlag})
+			_, err = rec.checkMove(t.Context(), api.SiteMoveRequest{AllowDataLoss: hasFlag})
 			if (err != nil) != isRefused || isRefused && !strings.Contains(err.Error(), loss) {
 				t.Errorf("%q, flag %t: the site move gets %v", loss, hasFlag, err)
 			}
@@ -70,10 +71,10 @@ func TestLossNeedsFlag(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, _, err := n.checkRecovery(ctx, api.RecoverRequest{AllowDataLoss: true}); !errors.Is(err, context.Canceled) {
+	if _, _, err := rec.checkRecovery(ctx, api.RecoverRequest{AllowDataLoss: true}); !errors.Is(err, context.Canceled) {
 		t.Errorf("an interrupted recovery gets %v", err)
 	}
-	if _, err := n.checkMove(ctx, api.SiteMoveRequest{AllowDataLoss: true}); !errors.Is(err, context.Canceled) {
+	if _, err := rec.checkMove(ctx, api.SiteMoveRequest{AllowDataLoss: true}); !errors.Is(err, context.Canceled) {
 		t.Errorf("an interrupted site move gets %v", err)
 	}
 }

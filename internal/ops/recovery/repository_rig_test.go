@@ -85,14 +85,14 @@ func addRepository(t *testing.T, recovery *Recovery) *repositoryRig {
 	r := &repositoryRig{Recovery: recovery, t: t, dir: t.TempDir(), archived: map[string]map[string]int64{}}
 	r.backups = &fakeBackups{store: &pgbackrest.Runner{Program: filepath.Join(r.dir, "pgbackrest")}}
 	r.deps.Backups = r.backups
-	r.Config.Postgres.DataDir, r.Config.Postgres.BinDir = t.TempDir(), "/usr/lib/postgresql/17/bin"
-	must.Succeed(t, os.MkdirAll(r.Paths.BackupRun(), 0o700))
+	r.n.Config.Postgres.DataDir, r.n.Config.Postgres.BinDir = t.TempDir(), "/usr/lib/postgresql/17/bin"
+	must.Succeed(t, os.MkdirAll(r.n.Paths.BackupRun(), 0o700))
 	r.write(r.backups.store.Program, fakePgBackRest)
 	r.write(filepath.Join(r.dir, "repo-ls"), "{}")
 	r.setBackup("17-2", 0)
 	r.setGenerations(`{"own": {"number": 1}}`)
 	r.writeData("PG_VERSION", "17\n")
-	writeRequiredParts(t, r.Config.Postgres.DataDir)
+	writeRequiredParts(t, r.n.Config.Postgres.DataDir)
 	r.writeData("global/pg_control", rigControl())
 	r.writeData("pg_wal/"+segmentName(1), walFile(1, false))
 	return r
@@ -113,7 +113,7 @@ func (r *repositoryRig) write(path, text string) {
 }
 
 func (r *repositoryRig) writeData(name, text string) {
-	r.write(filepath.Join(r.Config.Postgres.DataDir, name), text)
+	r.write(filepath.Join(r.n.Config.Postgres.DataDir, name), text)
 }
 
 // breakAnswer makes pgBackRest fail to answer a command or to fetch a WAL file.
@@ -123,8 +123,8 @@ func (r *repositoryRig) breakAnswer(name string) {
 
 // setGenerations sets what the node knows of generations, in the format of its file.
 func (r *repositoryRig) setGenerations(text string) {
-	r.write(r.Paths.Generation(), text)
-	r.deps.SelfFence = selffence.New(r.Node, selffence.Deps{})
+	r.write(r.n.Paths.Generation(), text)
+	r.deps.SelfFence = selffence.New(r.n, selffence.Deps{})
 	must.Succeed(r.t, r.deps.SelfFence.Load())
 }
 

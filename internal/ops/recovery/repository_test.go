@@ -31,7 +31,7 @@ func findingsOf(v repositoryView) repositoryFindings {
 
 func (r *repositoryRig) becomePrimary() {
 	r.gate.Self = true
-	r.SetWorld(node.World{ViewFresh: true})
+	r.n.SetWorld(node.World{ViewFresh: true})
 }
 
 func TestReadRepository(t *testing.T) {
@@ -66,10 +66,10 @@ func TestReadRepository(t *testing.T) {
 		"the fetch fails": {func(r rig) { r.breakAnswer(segmentName(1)) },
 			repositoryFindings{ahead: true, broken: true, unfetched: true}},
 		"the primary":             {rig.becomePrimary, repositoryFindings{}},
-		"a replica with a quorum": {func(r rig) { r.SetWorld(node.World{ViewFresh: true}) }, ahead},
+		"a replica with a quorum": {func(r rig) { r.n.SetWorld(node.World{ViewFresh: true}) }, ahead},
 		"a primary without a quorum": {func(r rig) {
 			r.becomePrimary()
-			r.SetWorld(node.World{})
+			r.n.SetWorld(node.World{})
 		}, ahead},
 		"a primary that is out of service": {func(r rig) {
 			r.becomePrimary()
@@ -77,7 +77,7 @@ func TestReadRepository(t *testing.T) {
 		}, ahead},
 		"a copy of the primary at another address": {func(r rig) {
 			r.becomePrimary()
-			r.SetWorld(node.World{ViewFresh: true, Members: []cluster.Member{{Name: "n1", Addr: netip.MustParseAddr("127.0.0.2")}}})
+			r.n.SetWorld(node.World{ViewFresh: true, Members: []cluster.Member{{Name: "n1", Addr: netip.MustParseAddr("127.0.0.2")}}})
 		}, ahead},
 	} {
 		r := newRepositoryRig(t)
@@ -151,7 +151,7 @@ func TestOverruledWALIsNotNewer(t *testing.T) {
 }
 
 func (r *repositoryRig) claim(ctx context.Context, v repositoryView, choice api.RepositoryChoice) (tookOver bool, err error) {
-	return r.claimRepository(ctx, ops.NewRun("recover-quorum", "root@n1", r.Log, func(api.OperationLine) {}), v, choice, "add --detach")
+	return r.claimRepository(ctx, ops.NewRun("recover-quorum", "root@n1", r.n.Log, func(api.OperationLine) {}), v, choice, "add --detach")
 }
 
 func (r *repositoryRig) mustRead() repositoryView {
@@ -210,7 +210,7 @@ func TestClaimWaitsAfterRecentWrite(t *testing.T) {
 	v := r.mustRead()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	run := ops.NewRun("recover-quorum", "root@n1", r.Log, func(api.OperationLine) { cancel() }) // the wait is the only step
+	run := ops.NewRun("recover-quorum", "root@n1", r.n.Log, func(api.OperationLine) { cancel() }) // the wait is the only step
 	if _, err := r.claimRepository(ctx, run, v, api.RepositoryChoice{}, ""); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}

@@ -42,7 +42,7 @@ func (r *Recovery) moveSite(ctx context.Context, _ *node.Node, run *ops.Run, req
 	if result.Forced {
 		result.LostAfter, err = o.reports[o.self.Name].RecoveryPoint, r.forceMove(ctx, run, o)
 	} else {
-		err = ops.WithLock(ctx, r.Node, run, func(ctx context.Context) (err error) {
+		err = ops.WithLock(ctx, r.n, run, func(ctx context.Context) (err error) {
 			result.Paused, err = r.movePrimary(ctx, run)
 			if err != nil {
 				return err
@@ -76,21 +76,21 @@ func (r *Recovery) forceMove(ctx context.Context, run *ops.Run, o moveObservatio
 	if err != nil {
 		return cluster.Errorf(cluster.CodeConflict, "%s", unreadableEtcdText(err.Error()))
 	}
-	b.kept = r.OtherMembers()
+	b.kept = r.n.OtherMembers()
 	b.repository, b.data, b.tookOver = o.repository, decideDataStep(o.repository, o.choice), tookOver
 	if _, err := r.forkAndBegin(ctx, run, r.nextGeneration(nil, o.repository), "", b, recheck); err != nil {
 		return err
 	}
-	r.Event(api.EventRecovery, o.self.Name, run.Actor(), "site %s was made active by force. %s", o.self.SiteName(), loss)
+	r.n.Event(api.EventRecovery, o.self.Name, run.Actor(), "site %s was made active by force. %s", o.self.SiteName(), loss)
 	return r.awaitPrimary(context.WithoutCancel(ctx), run)
 }
 
 // movePrimary switches over to this node, unless an interrupted move has done so, and returns how long writes were paused.
 func (r *Recovery) movePrimary(ctx context.Context, run *ops.Run) (time.Duration, error) {
-	self := r.Config.Name
+	self := r.n.Config.Name
 	var backlog stall.Backlog
 	err := r.awaitMoveStep(ctx, run, func(ctx context.Context) string {
-		s := r.Status(ctx)
+		s := r.n.Status(ctx)
 		i := slices.IndexFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == self })
 		if i >= 0 && s.Members[i].LagBytes >= 0 {
 			backlog.Observe(ctx, s.Members[i].LagBytes+s.Members[i].UnreplayedBytes)
@@ -107,10 +107,10 @@ func (r *Recovery) movePrimary(ctx context.Context, run *ops.Run) (time.Duration
 	if err != nil {
 		return 0, err
 	}
-	if err := r.RequireReady(ctx, node.StepRestart, r.World().View.Leader); err != nil {
+	if err := r.n.RequireReady(ctx, node.StepRestart, r.n.World().View.Leader); err != nil {
 		return 0, err
 	}
-	result, err := switchover.AppointAndExecute(ctx, r.Node, run, self)
+	result, err := switchover.AppointAndExecute(ctx, r.n, run, self)
 	if err != nil && run.AbortState() != "" {
 		run.IfAborted("%s. To finish the move, repeat pgha site move on %s", run.AbortState(), self)
 	}
@@ -124,10 +124,10 @@ func (r *Recovery) moveVotes(ctx context.Context, run *ops.Run, o moveObservatio
 	if err := r.beginSealedGeneration(ctx, run); err != nil {
 		return err
 	}
-	r.Event(api.EventRecovery, o.self.Name, run.Actor(), "site %s is active after a planned move from site %s", site, o.from)
+	r.n.Event(api.EventRecovery, o.self.Name, run.Actor(), "site %s is active after a planned move from site %s", site, o.from)
 	run.IfAborted("site %s is active, and the other members follow automatically: see pgha status", site)
 	return r.awaitMoveStep(ctx, run, func(ctx context.Context) string {
-		s := r.Status(ctx)
+		s := r.n.Status(ctx)
 		var pending []string
 		for _, m := range s.Members {
 			staleTag := m.NoFailover && !m.Remote && m.Maintenance == nil // remote nodes are tagged in asynchronous mode
@@ -159,14 +159,14 @@ func (r *Recovery) beginSealedGeneration(ctx context.Context, run *ops.Run) erro
 	if err != nil {
 		return err
 	}
-	b.kept, b.serving = r.OtherMembers(), true
+	b.kept, b.serving = r.n.OtherMembers(), true
 	_, err = r.beginGeneration(ctx, run, r.nextGeneration(nil, repositoryView{}), "", b)
 	return err
 }
 
 // awaitMoveStep polls until pending returns "". Any other result continues the word "waiting".
 func (r *Recovery) awaitMoveStep(ctx context.Context, run *ops.Run, pending func(context.Context) string) error {
-	ctx, cancel := r.WhileWorking(ctx, moveStallLimit)
+	ctx, cancel := r.n.WhileWorking(ctx, moveStallLimit)
 	defer cancel()
 	var waitsFor string
 	err := poll.Report(ctx, run, movePoll, "move the site", func(ctx context.Context) (string, bool, error) {

@@ -40,7 +40,7 @@ func TestMoveWaitsOnlyWhileTargetAdvances(t *testing.T) {
 			}})
 			operation, cancel := stall.WithLimit(t.Context(), 2*moveStallLimit)
 			defer cancel()
-			_, err := (&Recovery{Node: n}).movePrimary(operation, ops.NewRun("site-move", "test", n.Log, func(api.OperationLine) {}))
+			_, err := New(n, Deps{}).movePrimary(operation, ops.NewRun("site-move", "test", n.Log, func(api.OperationLine) {}))
 			waited := time.Since(start).Truncate(time.Minute)
 			if waited != c.want || err == nil || !strings.Contains(err.Error(), "without progress, waiting until n1 streams") {
 				t.Errorf("%s: ended after %s, want %s: %v", name, waited, c.want, err)

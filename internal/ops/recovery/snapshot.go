@@ -45,7 +45,7 @@ func (r *Recovery) saveSnapshot(ctx context.Context, reason string) (string, err
 
 // addSnapshot is [Recovery.saveSnapshot] without pruning, for when an older snapshot is still needed.
 func (r *Recovery) addSnapshot(ctx context.Context, reason string) (string, error) {
-	dir := r.Paths.Snapshots()
+	dir := r.n.Paths.Snapshots()
 	if err := fsx.MakeDir(dir, 0o700, -1, -1); err != nil {
 		return "", err
 	}
@@ -70,14 +70,14 @@ func (r *Recovery) addSnapshot(ctx context.Context, reason string) (string, erro
 func (r *Recovery) saveSnapshotTo(ctx context.Context, path, reason string, at time.Time) error {
 	srv := r.deps.Etcd()
 	if srv == nil {
-		return r.NotReadyError()
+		return r.n.NotReadyError()
 	}
 	rev, err := srv.Revision()
 	if err != nil {
 		return err
 	}
 	return srv.SaveSnapshot(ctx, path, api.SnapshotInfo{
-		Cluster: r.State.ClusterName, ClusterID: r.State.ClusterID, Node: r.Config.Name, At: at.Truncate(time.Second), Revision: rev,
+		Cluster: r.n.State.ClusterName, ClusterID: r.n.State.ClusterID, Node: r.n.Config.Name, At: at.Truncate(time.Second), Revision: rev,
 		Generation: max(r.deps.SelfFence.Generation().Number, 1), Reason: reason, Version: api.Version,
 	})
 }
@@ -100,7 +100,7 @@ func prunable(all []api.SnapshotInfo) []string {
 
 // pruneSnapshots deletes the oldest snapshots, but never the file keep.
 func (r *Recovery) pruneSnapshots(keep string) error {
-	all, err := api.ListSnapshots(r.Paths)
+	all, err := api.ListSnapshots(r.n.Paths)
 	if err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func (r *Recovery) snapshotJob() schedule.Job {
 		Run: func(ctx context.Context) error {
 			var err error
 			isCurrent, err = r.ensureDailySnapshot(ctx)
-			r.ProblemContext(ctx, api.CodeDailySnapshot, err)
+			r.n.ProblemContext(ctx, api.CodeDailySnapshot, err)
 			return nil
 		},
 	}
@@ -147,16 +147,16 @@ func (r *Recovery) snapshotJob() schedule.Job {
 func (r *Recovery) changeSnapshotJob() schedule.Job {
 	var saved any
 	state := func() any {
-		w := r.World()
+		w := r.n.World()
 		return fmt.Sprint(node.MemberNames(w.Members), w.SettingsRev, w.View.SystemID, w.RestoredAt.Unix(),
-			r.deps.Backups.SettingsRevision(), r.Generations().Joined.ID)
+			r.deps.Backups.SettingsRevision(), r.n.Generations().Joined.ID)
 	}
 	return schedule.Job{
 		Name: "save snapshots of changes", On: state, Every: time.Hour,
 		While: func() bool {
-			w := r.World()
+			w := r.n.World()
 			// A snapshot from the middle of a restore would resume it.
-			return w.ViewFresh && w.View.SystemID != "" && w.Restoring == nil && r.deps.Etcd() != nil && r.Generations().Joined.Number > 0
+			return w.ViewFresh && w.View.SystemID != "" && w.Restoring == nil && r.deps.Etcd() != nil && r.n.Generations().Joined.Number > 0
 		},
 		Run: func(ctx context.Context) error {
 			present := state()
@@ -182,7 +182,7 @@ func (r *Recovery) ensureDailySnapshot(ctx context.Context) (bool, error) {
 	if err != nil || !st.HasLeader {
 		return false, nil // without a quorum, the local state may be stale
 	}
-	all, err := api.ListSnapshots(r.Paths)
+	all, err := api.ListSnapshots(r.n.Paths)
 	if err != nil {
 		return false, err
 	}
@@ -193,7 +193,7 @@ func (r *Recovery) ensureDailySnapshot(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	r.Log.Info("saved the cluster's state", "file", file)
+	r.n.Log.Info("saved the cluster's state", "file", file)
 	return true, nil
 }
 

@@ -32,11 +32,11 @@ func (r *Recovery) sourcePremises() sourcePremises {
 
 // sourceJob examines this node while it may have to start a generation, so that status gives the verdict of the plan.
 func (r *Recovery) sourceJob() schedule.Job {
-	applies := func() bool { return !r.World().ViewFresh || !r.deps.SelfFence.CanServe() }
+	applies := func() bool { return !r.n.World().ViewFresh || !r.deps.SelfFence.CanServe() }
 	return schedule.Job{
 		Name: "examine the node for a recovery", Long: true, While: applies, Every: time.Hour,
 		Sooner: func() time.Duration {
-			if generations := r.Generations(); r.deps.SelfFence.Removal() != nil || generations.Newest.ID != generations.Joined.ID {
+			if generations := r.n.Generations(); r.deps.SelfFence.Removal() != nil || generations.Newest.ID != generations.Joined.ID {
 				return 0 // a former member may stay up for months
 			}
 			return sourceInterval
@@ -75,7 +75,7 @@ func (r *Recovery) examineSource(ctx context.Context) api.RecoverySource {
 // coverage says whether this node has every acknowledged commit, by its own records.
 func (r *Recovery) coverage(b sourceState) node.CommitCoverage {
 	switch fence := r.deps.SelfFence.Fenced(); {
-	case patroni.SystemID(r.Config.Postgres.DataDir) == "":
+	case patroni.SystemID(r.n.Config.Postgres.DataDir) == "":
 		return node.CommitCoverage{Text: "this node has no database, so it lacks all commits that its backup repository does not have"}
 	case fence != nil && fence.Kind == selffence.KindDiskRolledBack:
 		return node.CommitCoverage{Text: "this node's disk was rolled back to an older state: it lacks all commits acknowledged since"}
@@ -83,14 +83,14 @@ func (r *Recovery) coverage(b sourceState) node.CommitCoverage {
 		return node.CommitCoverage{Text: "the snapshot is the only record of this cluster, " +
 			"so it is unknown whether this node has every acknowledged commit"}
 	}
-	return r.checkWatermark(node.EvaluateCoverage(r.Config.Name, b.lastKnown), b.keys)
+	return r.checkWatermark(node.EvaluateCoverage(r.n.Config.Name, b.lastKnown), b.keys)
 }
 
 // newestUsableSnapshot returns the path of the snapshot that this node took last, or "".
 func (r *Recovery) newestUsableSnapshot() string {
-	all, _ := api.ListSnapshots(r.Paths) // the pattern is valid
+	all, _ := api.ListSnapshots(r.n.Paths) // the pattern is valid
 	for _, s := range all {
-		if s.Damaged == "" && s.ClusterID == r.State.ClusterID && s.Node == r.Config.Name && s.Reason != reasonBeforeRestore {
+		if s.Damaged == "" && s.ClusterID == r.n.State.ClusterID && s.Node == r.n.Config.Name && s.Reason != reasonBeforeRestore {
 			return s.File
 		}
 	}

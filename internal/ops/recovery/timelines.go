@@ -29,17 +29,17 @@ func timelineDistance(self string, lost []cluster.Member) int {
 // skipTimelines keeps the new generation off the timelines that the other members may still take.
 func (r *Recovery) skipTimelines(ctx context.Context, c *clientv3.Client, lost []cluster.Member, b sourceState) error {
 	kept := b.kept
-	prefix := patroni.Prefix(r.Config.Cluster)
+	prefix := patroni.Prefix(r.n.Config.Cluster)
 	read, err := c.Get(ctx, prefix, clientv3.WithPrefix())
 	if err != nil {
 		return fmt.Errorf("read Patroni's keys: %w", err)
 	}
-	view, _ := r.ParsePatroniView(read.Kvs) // a damaged key counts as absent
+	view, _ := r.n.ParsePatroniView(read.Kvs) // a damaged key counts as absent
 	if view.Config == nil {
 		return nil
 	}
 	// Lost members are never rewound: they stop, and keep their data. Kept members return, perhaps with commits that this node lacks.
-	distance := timelineDistance(r.Config.Name, slices.Concat(lost, kept))
+	distance := timelineDistance(r.n.Config.Name, slices.Concat(lost, kept))
 	if len(kept) > 0 || b.data.fork || !b.repository.isWriter {
 		delete(view.Config, "pause") // a paused Patroni would neither start nor promote this node
 	}
@@ -57,5 +57,5 @@ func (r *Recovery) skipTimelines(ctx context.Context, c *clientv3.Client, lost [
 
 // newestTimeline returns the highest timeline on this node and in the archive.
 func (r *Recovery) newestTimeline(v repositoryView) int {
-	return max(pgdata.NewestTimeline(r.Config.Postgres.DataDir), int(v.listed.NewestTimeline(nil)))
+	return max(pgdata.NewestTimeline(r.n.Config.Postgres.DataDir), int(v.listed.NewestTimeline(nil)))
 }

@@ -12,18 +12,18 @@ import (
 )
 
 func TestRecoveryChecksTheData(t *testing.T) {
-	n := newTestNode(t)
-	n.createFakeDatabase(t, "15", 7000000000000000001)
+	r := newTestNode(t)
+	r.createFakeDatabase(t, "15", 7000000000000000001)
 	for lsn, want := range map[uint64]bool{0: true, 0x3000060: false} {
 		record := gate.Record{Owner: "n1", PromiseMS: 1, State: gate.Open,
 			Acked: gate.Watermark{Position: gate.Position{Timeline: 1, LSN: lsn}}}
-		got := n.checkWatermark(node.CommitCoverage{Complete: true}, map[string][]byte{n.GateKey(): []byte(record.Encode())})
+		got := r.checkWatermark(node.CommitCoverage{Complete: true}, map[string][]byte{r.n.GateKey(): []byte(record.Encode())})
 		if got.Complete != want {
 			t.Errorf("no WAL, and the watermark %X: %+v", lsn, got)
 		}
 	}
-	n.deps.StartFailure = func() string { return "a library is missing" }
-	if got := n.databaseProblem(); !strings.Contains(got, "cannot start") || !strings.Contains(got, "a library is missing") {
+	r.deps.StartFailure = func() string { return "a library is missing" }
+	if got := r.databaseProblem(); !strings.Contains(got, "cannot start") || !strings.Contains(got, "a library is missing") {
 		t.Errorf("after a failed start: %q", got)
 	}
 }

@@ -40,12 +40,12 @@ func (m *Manager) checkInstalled(ctx context.Context, last os.FileInfo) os.FileI
 	info, _, err := Inspect(ctx, m.image.Installed)
 	switch {
 	case err != nil:
-		m.Log.Debug("cannot tell the version of the installed program", "err", err)
+		m.n.Log.Debug("cannot tell the version of the installed program", "err", err)
 		return nil // the file may still be incomplete
 	case info.Version == api.Version:
 		m.installedVersion.Store("")
 	default:
-		m.Log.Info("another version is installed", "version", info.Version, "runs", api.Version)
+		m.n.Log.Info("another version is installed", "version", info.Version, "runs", api.Version)
 		m.installedVersion.Store(info.Version)
 	}
 	return current

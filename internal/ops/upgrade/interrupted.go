@@ -27,18 +27,18 @@ func (m *Manager) continueAfterTrial(run *ops.Run, req api.UpgradeRequest) {
 	if req.Node != "" || req.AllowOlder {
 		return
 	}
-	run.NeedsNodes(m.Config.Name)
-	run.SaveResumePoint(restartPoint{Node: m.Config.Name, Version: req.Version, SHA256: req.SHA256})
+	run.NeedsNodes(m.n.Config.Name)
+	run.SaveResumePoint(restartPoint{Node: m.n.Config.Name, Version: req.Version, SHA256: req.SHA256})
 	run.ResumeAfterRestart()
 }
 
 // unfinished returns the rest of an upgrade. Only the restarted node continues it, and only with the version that has passed its trial.
 func (m *Manager) unfinished(point *restartPoint) *ops.Unfinished {
-	if point == nil || !node.HasMember(m.World().Members, point.Node) {
+	if point == nil || !node.HasMember(m.n.World().Members, point.Node) {
 		return nil
 	}
 	work := &ops.Unfinished{Delay: ops.CommandDelay}
-	if point.Node != m.Config.Name || m.image.activeTrial() != nil {
+	if point.Node != m.n.Config.Name || m.image.activeTrial() != nil {
 		return work
 	}
 	work.Run = func(ctx context.Context, run *ops.Run) (any, error) {
@@ -46,7 +46,7 @@ func (m *Manager) unfinished(point *restartPoint) *ops.Unfinished {
 			return nil, fmt.Errorf("%s runs %s again, as the trial of %s has failed: see pgha events",
 				point.Node, api.Version, point.Version)
 		}
-		return m.upgrade(ctx, m.Node, run, api.UpgradeRequest{File: m.image.Installed, SHA256: point.SHA256, Version: point.Version})
+		return m.upgrade(ctx, m.n, run, api.UpgradeRequest{File: m.image.Installed, SHA256: point.SHA256, Version: point.Version})
 	}
 	return work
 }

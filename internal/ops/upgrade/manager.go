@@ -34,7 +34,7 @@ type Deps struct {
 
 // Manager upgrades this node's binary and coordinates cluster upgrades.
 type Manager struct {
-	*node.Node
+	n        *node.Node
 	deps     Deps
 	image    *Image
 	binaryMu sync.Mutex // serializes receiving and starting binaries
@@ -45,11 +45,11 @@ type Manager struct {
 
 // New returns the upgrade manager of a node that runs im.
 func New(n *node.Node, im *Image, deps Deps) *Manager {
-	return &Manager{Node: n, image: im, deps: deps}
+	return &Manager{n: n, image: im, deps: deps}
 }
 
 func (m *Manager) describeUpgrade(ctx context.Context, _ *node.Node, req api.UpgradeRequest) (api.Plan, error) {
-	nodes, err := planUpgrade(upgradeNodes(m.Status(ctx), m.reports(ctx), req.Version), req)
+	nodes, err := planUpgrade(upgradeNodes(m.n.Status(ctx), m.reports(ctx), req.Version), req)
 	if err != nil {
 		return api.Plan{}, err
 	}
@@ -61,6 +61,6 @@ func (m *Manager) describeUpgrade(ctx context.Context, _ *node.Node, req api.Upg
 }
 
 func (m *Manager) describeRestart(context.Context, *node.Node, node.None) (api.Plan, error) {
-	return api.Plan{Title: fmt.Sprintf("Restart the daemon on %s", m.Config.Name),
+	return api.Plan{Title: fmt.Sprintf("Restart the daemon on %s", m.n.Config.Name),
 		Steps: []string{"PostgreSQL, Patroni and HAProxy keep running."}}, nil
 }

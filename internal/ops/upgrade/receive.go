@@ -47,7 +47,7 @@ func (m *Manager) prepareTrial(ctx context.Context, sum, actor string) (_ *trial
 		return nil, &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf(format, args...)}
 	}
 	if !m.binaryMu.TryLock() {
-		return conflict("%s is already replacing its binary", m.Config.Name)
+		return conflict("%s is already replacing its binary", m.n.Config.Name)
 	}
 	defer func() {
 		if err != nil { // on success, stay locked until the exec
@@ -55,17 +55,17 @@ func (m *Manager) prepareTrial(ctx context.Context, sum, actor string) (_ *trial
 		}
 	}()
 	if t := m.image.activeTrial(); t != nil {
-		return conflict("%s has %s on trial: wait until that is over", m.Config.Name, t.Version)
+		return conflict("%s has %s on trial: wait until that is over", m.n.Config.Name, t.Version)
 	}
 	if m.deps.Holds.StartsBlocked() {
-		return conflict("%s is being stopped", m.Config.Name)
+		return conflict("%s is being stopped", m.n.Config.Name)
 	}
 	st := m.checkCandidate(ctx, sum)
 	switch {
 	case st.Refused != "":
 		return conflict("%s", st.Refused)
 	case !st.Present:
-		return conflict("the binary is no longer on %s: run the command again", m.Config.Name)
+		return conflict("the binary is no longer on %s: run the command again", m.n.Config.Name)
 	}
 	if err := installRunningBinary(m.image.Installed); err != nil {
 		return nil, err
@@ -78,13 +78,13 @@ func (m *Manager) prepareTrial(ctx context.Context, sum, actor string) (_ *trial
 		ID: id.String(), Version: st.Version, From: api.Version, Actor: actor, Installed: m.image.Installed,
 		PID: os.Getpid(), Started: time.Now().UTC(), Before: m.health(),
 	}
-	if err := fsx.WriteJSON(m.Paths.Trial(), t, 0o600); err != nil {
+	if err := fsx.WriteJSON(m.n.Paths.Trial(), t, 0o600); err != nil {
 		return nil, err
 	}
 	if err := m.deps.ExtendLeaseForRestart(); err != nil { // last, because it cannot be undone
-		return nil, errors.Join(err, removeTrialFile(m.Paths))
+		return nil, errors.Join(err, removeTrialFile(m.n.Paths))
 	}
-	m.Event(api.EventUpgrade, m.Config.Name, actor, "pgha %s is on trial", t.Version)
+	m.n.Event(api.EventUpgrade, m.n.Config.Name, actor, "pgha %s is on trial", t.Version)
 	return &t, nil
 }
 
@@ -96,7 +96,7 @@ func (m *Manager) startTrial(t *trial) {
 // runRestart is the operation that re-executes the running binary.
 func (m *Manager) runRestart(_ context.Context, _ *node.Node, o *ops.Run, _ node.None) (node.None, error) {
 	conflict := func(text string) (node.None, error) {
-		return node.None{}, &cluster.Error{Code: cluster.CodeConflict, Message: m.Config.Name + text}
+		return node.None{}, &cluster.Error{Code: cluster.CodeConflict, Message: m.n.Config.Name + text}
 	}
 	if !m.binaryMu.TryLock() {
 		return conflict(" is already replacing its binary")
@@ -109,7 +109,7 @@ func (m *Manager) runRestart(_ context.Context, _ *node.Node, o *ops.Run, _ node
 		m.binaryMu.Unlock()
 		return node.None{}, err
 	}
-	o.Report("%s: restarting only the daemon", m.Config.Name)
+	o.Report("%s: restarting only the daemon", m.n.Config.Name)
 	o.AfterReply(m.RestartDaemon)
 	return struct{}{}, nil
 }
@@ -124,13 +124,13 @@ func (m *Manager) serveUpload(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
 	_ = control.SetReadDeadline(time.Now().Add(uploadTimeout))
 	if !m.binaryMu.TryLock() {
-		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeConflict, Message: "another binary is being uploaded to " + m.Config.Name})
+		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeConflict, Message: "another binary is being uploaded to " + m.n.Config.Name})
 		return
 	}
 	defer m.binaryMu.Unlock()
 	if m.image.activeTrial() != nil {
 		api.Reply(w, nil,
-			&cluster.Error{Code: cluster.CodeConflict, Message: m.Config.Name + " has a new version on trial: wait until that is over"})
+			&cluster.Error{Code: cluster.CodeConflict, Message: m.n.Config.Name + " has a new version on trial: wait until that is over"})
 		return
 	}
 	api.Reply(w, struct{}{}, storeCandidate(m.image.Installed, r.URL.Query().Get("sha256"), r.Body))

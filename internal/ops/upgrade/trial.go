@@ -26,8 +26,8 @@ const trialPollInterval = 250 * time.Millisecond
 
 // health samples this node's components.
 func (m *Manager) health() health {
-	h := health{Problems: slices.Sorted(maps.Keys(m.Problems())), Children: map[string]int{}}
-	if m.Config.Role != cluster.RoleData {
+	h := health{Problems: slices.Sorted(maps.Keys(m.n.Problems())), Children: map[string]int{}}
+	if m.n.Config.Role != cluster.RoleData {
 		return h
 	}
 	ps := m.deps.Programs
@@ -106,11 +106,11 @@ func (m *Manager) observeTrial(ctx context.Context, t *trial, start time.Time, f
 	now := m.health()
 	hostProblems := m.deps.HostProblems()
 	now.Problems = slices.DeleteFunc(now.Problems, func(component string) bool { return slices.Contains(hostProblems, component) })
-	o := trialObservation{before: t.Before, now: now, elapsed: time.Since(start), problemTexts: m.Problems()}
-	if st, err := m.EtcdStatus(ctx); err == nil {
+	o := trialObservation{before: t.Before, now: now, elapsed: time.Since(start), problemTexts: m.n.Problems()}
+	if st, err := m.n.EtcdStatus(ctx); err == nil {
 		o.etcdHasLeader = st.HasLeader
 	}
-	if w := m.World(); firstRead.IsZero() && w.ViewReadAt.After(start) {
+	if w := m.n.World(); firstRead.IsZero() && w.ViewReadAt.After(start) {
 		*firstRead = w.ViewReadAt
 	}
 	o.reconciled = !firstRead.IsZero() && m.deps.LastReconcile().After(*firstRead)
@@ -123,7 +123,7 @@ func (m *Manager) observeTrial(ctx context.Context, t *trial, start time.Time, f
 // runTrial installs the version on trial once it is healthy, or rolls it back. Without an active trial it only reports a new failure.
 func (m *Manager) runTrial(ctx context.Context) error {
 	if f := m.image.failed; f != nil && m.image.failureIsNew {
-		m.Event(api.EventUpgrade, m.Config.Name, f.Actor, "the upgrade to %s has failed, %s runs again: %s",
+		m.n.Event(api.EventUpgrade, m.n.Config.Name, f.Actor, "the upgrade to %s has failed, %s runs again: %s",
 			f.Version, api.Version, f.Failed)
 	}
 	t := m.image.activeTrial()
@@ -141,13 +141,13 @@ func (m *Manager) runTrial(ctx context.Context) error {
 			action, reason = trialRollback, "it cannot be installed: "+err.Error()
 		}
 		if action == trialRollback {
-			m.Log.Error("rolling back to the previous version", "version", api.Version, "before", t.From, "why", reason)
+			m.n.Log.Error("rolling back to the previous version", "version", api.Version, "before", t.From, "why", reason)
 			m.deps.RequestReexec(m.image.rollback(reason))
 			return nil
 		}
 		if reason != last {
 			last = reason
-			m.Log.Info("this version is on trial", "version", api.Version, "waiting_for", reason)
+			m.n.Log.Info("this version is on trial", "version", api.Version, "waiting_for", reason)
 		}
 		if !poll.Sleep(ctx, trialPollInterval) {
 			return nil
@@ -161,14 +161,14 @@ func (m *Manager) install(ctx context.Context, t *trial) error {
 		return err
 	}
 	m.image.confirm()
-	if err := removeTrialFile(m.Paths); err != nil {
-		m.Log.Error("cannot delete the record of the successful trial", "err", err)
+	if err := removeTrialFile(m.n.Paths); err != nil {
+		m.n.Log.Error("cannot delete the record of the successful trial", "err", err)
 	}
 	if err := m.writeUnit(ctx, t.Installed); err != nil {
-		m.Log.Error("cannot renew the unit file", "err", err)
+		m.n.Log.Error("cannot renew the unit file", "err", err)
 	}
 	now := m.health()
-	m.Event(api.EventUpgrade, m.Config.Name, t.Actor, "pgha was upgraded from %s to %s; %s",
+	m.n.Event(api.EventUpgrade, m.n.Config.Name, t.Actor, "pgha was upgraded from %s to %s; %s",
 		t.From, api.Version, describeProcessChanges(t.Before, now))
 	return nil
 }
@@ -222,18 +222,18 @@ func (m *Manager) reconcileUnit(ctx context.Context, last systemd.Unit, write fu
 	if installed == "" || strings.HasSuffix(installed, " (deleted)") {
 		return last
 	}
-	if data := m.Config.Postgres.DataDir; data != "" {
+	if data := m.n.Config.Postgres.DataDir; data != "" {
 		if _, err := os.Stat(filepath.Join(data, "PG_VERSION")); err != nil && last.Data != nil {
 			return last // a copy is in progress, so the tablespaces are unknown
 		}
 	}
-	unit := install.BuildUnit(m.Paths, m.Config, installed)
+	unit := install.BuildUnit(m.n.Paths, m.n.Config, installed)
 	// A failure may have left another unit half written, so rewrite even an unchanged unit.
-	if reflect.DeepEqual(unit, last) && len(m.ProblemsOf(api.CodeUnit)) == 0 {
+	if reflect.DeepEqual(unit, last) && len(m.n.ProblemsOf(api.CodeUnit)) == 0 {
 		return last
 	}
 	err := write(ctx, installed)
-	m.ProblemContext(ctx, api.CodeUnit, err)
+	m.n.ProblemContext(ctx, api.CodeUnit, err)
 	if err != nil {
 		return last
 	}
@@ -247,5 +247,5 @@ func (m *Manager) writeUnit(ctx context.Context, installed string) error {
 	}
 	m.unitMu.Lock() // a trial may finish concurrently
 	defer m.unitMu.Unlock()
-	return programs.UpdateUnit(ctx, m.Node, installed)
+	return programs.UpdateUnit(ctx, m.n, installed)
 }

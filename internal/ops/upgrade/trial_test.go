@@ -19,7 +19,7 @@ func TestReconcileUnit(t *testing.T) {
 	cfg := config.Default()
 	cfg.Postgres.DataDir = filepath.Join(t.TempDir(), "main")
 	im := &Image{execState: execState{Installed: "/usr/local/bin/pgha"}, watchdog: time.NewTimer(time.Hour)}
-	n := New(node.New(config.DefaultPaths(), cfg, config.State{}, slog.New(slog.DiscardHandler), node.Deps{}), im, Deps{})
+	m := New(node.New(config.DefaultPaths(), cfg, config.State{}, slog.New(slog.DiscardHandler), node.Deps{}), im, Deps{})
 	tablespaces := filepath.Join(cfg.Postgres.DataDir, "pg_tblspc")
 	version := filepath.Join(cfg.Postgres.DataDir, "PG_VERSION")
 	if err := errors.Join(os.MkdirAll(tablespaces, 0o700), os.WriteFile(version, nil, 0o600)); err != nil {
@@ -52,9 +52,9 @@ func TestReconcileUnit(t *testing.T) {
 			}
 		}
 		writes := 0
-		last = n.reconcileUnit(t.Context(), last, func(context.Context, string) error { writes++; return step.fails })
-		if writes != step.want || (n.Problems()["unit"] != "") != (step.fails != nil) {
-			t.Errorf("%s: renewed %d times, want %d; problems: %v", step.name, writes, step.want, n.Problems())
+		last = m.reconcileUnit(t.Context(), last, func(context.Context, string) error { writes++; return step.fails })
+		if writes != step.want || (m.n.Problems()["unit"] != "") != (step.fails != nil) {
+			t.Errorf("%s: renewed %d times, want %d; problems: %v", step.name, writes, step.want, m.n.Problems())
 		}
 	}
 }

@@ -131,7 +131,7 @@ func notReadyReason(s api.Status) string {
 
 // upgrade coordinates the rolling upgrade. It only starts this node's own upgrade, and the next daemon does the rest.
 func (m *Manager) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req api.UpgradeRequest) (api.UpgradeResult, error) {
-	s, reports := m.Status(ctx), m.reports(ctx)
+	s, reports := m.n.Status(ctx), m.reports(ctx)
 	plan, err := planUpgrade(upgradeNodes(s, reports, req.Version), req)
 	if err != nil {
 		return api.UpgradeResult{}, err
@@ -185,8 +185,8 @@ func (m *Manager) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req api
 
 // reports collects the reports of all members, including this node.
 func (m *Manager) reports(ctx context.Context) map[string]api.Report {
-	out := m.Peers.FetchReports(ctx, m.World().Members)
-	out[m.Config.Name] = m.Report(ctx)
+	out := m.n.Peers.FetchReports(ctx, m.n.World().Members)
+	out[m.n.Config.Name] = m.n.Report(ctx)
 	return out
 }
 
@@ -209,7 +209,7 @@ func (m *Manager) awaitReady(ctx context.Context, o *ops.Run, limit time.Duratio
 	waitCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for last := ""; ; {
-		reason := notReadyReason(m.Status(waitCtx))
+		reason := notReadyReason(m.n.Status(waitCtx))
 		if reason != "" && reason != last {
 			last = reason
 			o.Report("waiting: %s", reason)
@@ -240,17 +240,17 @@ type candidateState struct {
 
 // stageBinary uploads the binary to a node if needed and runs the preflight checks there.
 func (m *Manager) stageBinary(ctx context.Context, o *ops.Run, name string, req api.UpgradeRequest) error {
-	member, err := m.Member(name)
+	member, err := m.n.Member(name)
 	if err != nil {
 		return err
 	}
 	check := func() (st candidateState, err error) {
-		if name == m.Config.Name {
+		if name == m.n.Config.Name {
 			return m.checkCandidate(ctx, req.SHA256), nil
 		}
 		ctx, cancel := context.WithTimeout(ctx, 3*probeTimeout)
 		defer cancel()
-		err = m.Peers.Call(ctx, http.MethodPost, member.APIAddr(), pathProgramCheck, candidateRequest{req.SHA256}, &st)
+		err = m.n.Peers.Call(ctx, http.MethodPost, member.APIAddr(), pathProgramCheck, candidateRequest{req.SHA256}, &st)
 		return st, err
 	}
 	st, err := check()
@@ -279,7 +279,7 @@ func (m *Manager) uploadBinary(ctx context.Context, member cluster.Member, req a
 		return &cluster.Error{Code: cluster.CodeBadRequest, Message: fmt.Sprintf("the daemon cannot read %s: %v", req.File, err)}
 	}
 	defer func() { _ = f.Close() }()
-	if member.Name == m.Config.Name {
+	if member.Name == m.n.Config.Name {
 		return storeCandidate(m.image.Installed, req.SHA256, f)
 	}
 	st, err := f.Stat()
@@ -296,7 +296,7 @@ func (m *Manager) uploadBinary(ctx context.Context, member cluster.Member, req a
 	}
 	r.ContentLength = st.Size()
 	r.GetBody = func() (io.ReadCloser, error) { return newBody(), nil } // retry if a reused connection closes
-	return m.Peers.Describe(member.APIAddr(), api.Do(m.Peers.Client, r, nil))
+	return m.n.Peers.Describe(member.APIAddr(), api.Do(m.n.Peers.Client, r, nil))
 }
 
 // activateBinary starts the trial on a node and waits until the binary is installed. For this node it only schedules the trial
@@ -304,7 +304,7 @@ func (m *Manager) uploadBinary(ctx context.Context, member cluster.Member, req a
 func (m *Manager) activateBinary(
 	ctx context.Context, o *ops.Run, u upgradeNode, before api.Report, req api.UpgradeRequest,
 ) (*api.UpgradeReport, error) {
-	if u.name == m.Config.Name {
+	if u.name == m.n.Config.Name {
 		if u.trial {
 			return m.image.Report(), nil
 		}
@@ -316,7 +316,7 @@ func (m *Manager) activateBinary(
 		o.AfterReply(func() { m.startTrial(t) })
 		return t.Report(), nil
 	}
-	member, err := m.Member(u.name)
+	member, err := m.n.Member(u.name)
 	if err != nil {
 		return nil, err
 	}
@@ -327,7 +327,7 @@ func (m *Manager) activateBinary(
 		defer cancel()
 		t = &api.UpgradeReport{}
 		request := trialRequest{req.SHA256, o.Actor()}
-		if err := m.Peers.Call(start, http.MethodPost, member.APIAddr(), pathProgramTrial, request, t); err != nil {
+		if err := m.n.Peers.Call(start, http.MethodPost, member.APIAddr(), pathProgramTrial, request, t); err != nil {
 			return nil, fmt.Errorf("start %s on %s: %w", req.Version, u.name, err)
 		}
 	}
@@ -362,7 +362,7 @@ func (m *Manager) watchTrial(ctx context.Context, member cluster.Member, t *api.
 	for {
 		callCtx, cancelCall := context.WithTimeout(waitCtx, node.PeerTimeout)
 		var r api.Report
-		err := m.Peers.Call(callCtx, http.MethodGet, member.APIAddr(), api.PathNode, nil, &r)
+		err := m.n.Peers.Call(callCtx, http.MethodGet, member.APIAddr(), api.PathNode, nil, &r)
 		cancelCall()
 		switch {
 		case err != nil:
