@@ -1,3 +1,3 @@
 // Package pgtool has the tools that restores and major upgrades use on a PostgreSQL that Patroni does not run: it runs
-// PostgreSQL's programs, reads pg_control, measures directories and kills leftover processes.
+// PostgreSQL's programs, measures directories and kills leftover processes.
 package pgtool
