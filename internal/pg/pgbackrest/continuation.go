@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/wal"
 )
 
 // Continuation is the archived WAL that is newer than the end of a data directory's WAL. It is zero if there is none.
@@ -38,7 +39,7 @@ func (a Archive) ContinuationOf(timeline uint32, lsn uint64, highest uint32, siz
 	if newest < timeline || newest == timeline && last < lsn/size {
 		return Continuation{}
 	}
-	c := Continuation{Timeline: newest, Until: a.Segments[segmentAt(newest, last, size)]}
+	c := Continuation{Timeline: newest, Until: a.Segments[wal.SegmentAt(newest, last, size)]}
 	path := a.PathTo(newest)
 	c.Broken = path[timeline] < lsn
 	for number := lsn / size; !c.Broken && number <= last; number++ {
@@ -53,14 +54,14 @@ func (a Archive) ContinuationOf(timeline uint32, lsn uint64, highest uint32, siz
 }
 
 // Segment returns the file that a recovery along the path reads. A timeline's first file begins with a copy of its parent's WAL.
-func (p TimelinePath) Segment(number, size uint64) Segment {
+func (p TimelinePath) Segment(number, size uint64) wal.Segment {
 	oldest := uint32(math.MaxUint32)
 	for timeline, end := range p {
 		if end/size > number {
 			oldest = min(oldest, timeline)
 		}
 	}
-	return segmentAt(oldest, number, size)
+	return wal.SegmentAt(oldest, number, size)
 }
 
 // ReplayCommand returns a restore_command with which existing data replays all WAL of one repository. It does not ask for the
@@ -71,7 +72,7 @@ func (r Runner) ReplayCommand(dataDir string, repo int) string {
 }
 
 // OpenArchived fetches a WAL file through dir, which PostgreSQL's user must be able to write. Closing the file deletes it.
-func (r Runner) OpenArchived(ctx context.Context, repo int, s Segment, dir string) (*os.File, error) {
+func (r Runner) OpenArchived(ctx context.Context, repo int, s wal.Segment, dir string) (*os.File, error) {
 	path := filepath.Join(dir, fmt.Sprint("archived-", time.Now().UnixNano()))
 	defer func() { _ = fsx.Remove(path) }() // it is absent after a failure
 	if err := r.Get(ctx, repo, s.String(), path); err != nil {

@@ -5,14 +5,19 @@ import (
 	"math"
 	"testing"
 	"time"
+
+	"pgha/internal/base/wal"
 )
 
 func TestContinuationOf(t *testing.T) {
-	const size = DefaultSegmentSize
-	a := Archive{Segments: map[Segment]time.Time{}, Forks: map[uint32]Fork{2: {Parent: 1, LSN: 6*size + 80}, 3: {Parent: 2, LSN: 8 * size}}}
+	const size = wal.DefaultSegmentSize
+	a := Archive{
+		Segments: map[wal.Segment]time.Time{},
+		Forks:    map[uint32]wal.Fork{2: {Parent: 1, LSN: 6*size + 80}, 3: {Parent: 2, LSN: 8 * size}},
+	}
 	for timeline, files := range map[uint32][]uint32{1: {2, 4, 5}, 2: {6, 7}} {
 		for _, file := range files {
-			a.Segments[Segment{Timeline: timeline, File: file}] = time.Unix(int64(file), 0)
+			a.Segments[wal.Segment{Timeline: timeline, File: file}] = time.Unix(int64(file), 0)
 		}
 	}
 	for name, tc := range map[string]struct {

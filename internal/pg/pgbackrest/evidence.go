@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"pgha/internal/base/wal"
 )
 
 // Cause is the kind of a [Suspicion].
@@ -89,9 +91,9 @@ func (e Evidence) Merge(other Evidence) (out Evidence) {
 }
 
 // DamagedWAL returns the damaged files of one archive.
-func (e Evidence) DamagedWAL(repo int, archive string) (files []Segment) {
+func (e Evidence) DamagedWAL(repo int, archive string) (files []wal.Segment) {
 	for _, s := range e {
-		if file, err := ParseSegment(s.WAL); err == nil && s.Repo == repo && s.Archive == archive {
+		if file, err := wal.ParseSegment(s.WAL); err == nil && s.Repo == repo && s.Archive == archive {
 			files = append(files, file)
 		}
 	}

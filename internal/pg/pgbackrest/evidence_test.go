@@ -7,13 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"pgha/internal/base/wal"
 	"pgha/tests/kit/must"
 )
 
 func TestEvidenceMarksBackups(t *testing.T) {
 	var backups []Backup
 	for i, source := range []string{"n2", "n2", "n1", "n1", "", "n2"} { // a runs from 10 to 15, b from 20 to 25, and so on
-		file := Segment{1, 0, uint32(2 * i)}
+		file := wal.Segment{Timeline: 1, File: uint32(2 * i)}
 		backups = append(backups, Backup{Label: string(rune('a' + i)), Repo: 1, Source: source, Primary: source, From: file, To: file,
 			Start: time.Unix(int64(10*i+10), 0), Stop: time.Unix(int64(10*i+15), 0)})
 	}

@@ -5,11 +5,13 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"pgha/internal/base/wal"
 )
 
 // Gap is a range of missing WAL. No earlier backup can be recovered past it.
 type Gap struct {
-	First, Last Segment
+	First, Last wal.Segment
 	// After and Before are the archive times of the adjacent segments on the timeline, or zero.
 	After, Before time.Time
 	// MissingHistory means that the segments exist but their timeline's history file does not. Only a backup of that timeline can
@@ -48,14 +50,14 @@ func FindGaps(a Archive, backups []Backup, size uint64) []Gap {
 	}
 	for s := range a.Segments {
 		r := rangeOf(s.Timeline)
-		r.files = append(r.files, s.number(size))
+		r.files = append(r.files, s.Number(size))
 	}
 	for timeline := range a.Forks {
 		rangeOf(timeline)
 	}
 	for _, b := range backups {
-		to := b.To.number(size)
-		rangeOf(b.From.Timeline).require(b.From.number(size), to, to)
+		to := b.To.Number(size)
+		rangeOf(b.From.Timeline).require(b.From.Number(size), to, to)
 	}
 
 	var gaps []Gap
@@ -73,8 +75,8 @@ func FindGaps(a Archive, backups []Backup, size uint64) []Gap {
 			}
 		}
 		if !known && timeline > 1 && oldest != 0 && len(r.files) > 0 {
-			gaps = append(gaps, Gap{First: segmentAt(timeline, r.files[0], size),
-				Last: segmentAt(timeline, r.files[len(r.files)-1], size), MissingHistory: true})
+			gaps = append(gaps, Gap{First: wal.SegmentAt(timeline, r.files[0], size),
+				Last: wal.SegmentAt(timeline, r.files[len(r.files)-1], size), MissingHistory: true})
 		}
 		if r.needed && oldest == 0 {
 			oldest = timeline
@@ -86,11 +88,11 @@ func FindGaps(a Archive, backups []Backup, size uint64) []Gap {
 			continue
 		}
 		addGap := func(first, last uint64) {
-			g := Gap{First: segmentAt(timeline, first, size), Last: segmentAt(timeline, last, size)}
+			g := Gap{First: wal.SegmentAt(timeline, first, size), Last: wal.SegmentAt(timeline, last, size)}
 			if first > 0 {
-				g.After = a.Segments[segmentAt(timeline, first-1, size)]
+				g.After = a.Segments[wal.SegmentAt(timeline, first-1, size)]
 			}
-			g.Before = a.Segments[segmentAt(timeline, last+1, size)]
+			g.Before = a.Segments[wal.SegmentAt(timeline, last+1, size)]
 			gaps = append(gaps, g)
 		}
 		next := r.first
@@ -108,7 +110,7 @@ func FindGaps(a Archive, backups []Backup, size uint64) []Gap {
 		}
 	}
 	slices.SortStableFunc(gaps, func(a, b Gap) int {
-		return cmp.Or(cmp.Compare(a.First.Timeline, b.First.Timeline), cmp.Compare(a.First.number(size), b.First.number(size)))
+		return cmp.Or(cmp.Compare(a.First.Timeline, b.First.Timeline), cmp.Compare(a.First.Number(size), b.First.Number(size)))
 	})
 	return gaps
 }

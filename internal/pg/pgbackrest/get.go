@@ -3,6 +3,8 @@ package pgbackrest
 import (
 	"context"
 	"fmt"
+
+	"pgha/internal/base/wal"
 )
 
 // AnyRepo makes [Runner.GetFor] try all repositories.
@@ -18,8 +20,8 @@ func (r Runner) GetFor(ctx context.Context, dataDir string, repo int, name, to s
 }
 
 // hideWALAfter returns the start of a restore_command that reports the end of the WAL after a segment, or "" if that is zero.
-func hideWALAfter(last Segment) string {
-	if last == (Segment{}) {
+func hideWALAfter(last wal.Segment) string {
+	if last == (wal.Segment{}) {
 		return ""
 	}
 	position := uint64(last.Log)<<32 | uint64(last.File)

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"pgha/internal/base/wal"
 )
 
 // Info is the result of the info command.
@@ -37,7 +39,7 @@ type Backup struct {
 	// Archive names the archive with its WAL: there is one for each major version.
 	Archive string
 	// From and To are the first and last WAL segments required for consistency.
-	From, To Segment
+	From, To wal.Segment
 	// StopLSN is the position at which the backup is consistent; 0 if unknown.
 	StopLSN    uint64
 	Size       int64 // of the database, in bytes
@@ -140,7 +142,7 @@ func ParseInfo(data []byte) (Info, error) {
 		}
 		if b.LSN.Stop != "" {
 			var err error
-			backup.StopLSN, err = ParseLSN(b.LSN.Stop)
+			backup.StopLSN, err = wal.ParseLSN(b.LSN.Stop)
 			if err != nil {
 				return Info{}, fmt.Errorf("backup %s: %w", b.Label, err)
 			}
@@ -150,15 +152,15 @@ func ParseInfo(data []byte) (Info, error) {
 				backup.Archive = a.ID
 			}
 		}
-		for _, wal := range []struct {
+		for _, bound := range []struct {
 			name *string
-			to   *Segment
+			to   *wal.Segment
 		}{{b.Archive.Start, &backup.From}, {b.Archive.Stop, &backup.To}} {
-			if wal.name == nil {
+			if bound.name == nil {
 				return Info{}, fmt.Errorf("the backup %s has no WAL", b.Label)
 			}
 			var err error
-			*wal.to, err = ParseSegment(*wal.name)
+			*bound.to, err = wal.ParseSegment(*bound.name)
 			if err != nil {
 				return Info{}, fmt.Errorf("backup %s: %w", b.Label, err)
 			}

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"pgha/internal/base/wal"
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/safety"
 	"pgha/tests/kit/wait"
@@ -115,7 +116,7 @@ func TestPointInTimeRecovery(t *testing.T) {
 	if fork := archive.Forks[2]; fork.Parent != 1 || fork.LSN == 0 {
 		t.Errorf("timeline 2 has left %+v", fork)
 	}
-	if gaps := FindGaps(archive, info.Backups, DefaultSegmentSize); len(gaps) > 0 {
+	if gaps := FindGaps(archive, info.Backups, wal.DefaultSegmentSize); len(gaps) > 0 {
 		t.Errorf("gaps in a whole archive: %+v", gaps)
 	}
 	must.Succeed(t, r.Verify(ctx, 1))
@@ -167,7 +168,7 @@ func checkDamageDetection(t *testing.T, env *testEnv, r Runner, backups []Backup
 	must.Succeed(t, r.Verify(t.Context(), 1))
 	archive, err := r.Archive(t.Context(), 1, backups[0].Archive)
 	must.Succeed(t, err)
-	if gaps := FindGaps(archive, backups, DefaultSegmentSize); len(gaps) != 1 || gaps[0].First != lost || gaps[0].Last != lost {
+	if gaps := FindGaps(archive, backups, wal.DefaultSegmentSize); len(gaps) != 1 || gaps[0].First != lost || gaps[0].Last != lost {
 		t.Errorf("gaps without %s: %+v", lost, gaps)
 	}
 	env.write(t, strings.TrimPrefix(stored[0], env.dir), string(content[:len(content)/2]))

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"pgha/internal/base/wal"
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/objectstore"
 )
@@ -56,7 +57,7 @@ func TestObjectStores(t *testing.T) {
 		}
 		archive, err := r.Archive(ctx, b.Repo, b.Archive)
 		must.Succeed(t, err)
-		if gaps := FindGaps(archive, []Backup{b}, DefaultSegmentSize); len(archive.Segments) == 0 || len(gaps) > 0 {
+		if gaps := FindGaps(archive, []Backup{b}, wal.DefaultSegmentSize); len(archive.Segments) == 0 || len(gaps) > 0 {
 			t.Errorf("repository %d: %d WAL files, gaps %+v", b.Repo, len(archive.Segments), gaps)
 		}
 	}

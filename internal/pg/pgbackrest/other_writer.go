@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pgha/internal/base/poll"
+	"pgha/internal/base/wal"
 )
 
 const (
@@ -30,7 +31,7 @@ type IdleWatch struct {
 	Since time.Time
 	List  func(context.Context) (Archive, error)
 	// IsOwn, if set, recognizes the files that the caller's own PostgreSQL may still archive.
-	IsOwn func(Segment) bool
+	IsOwn func(wal.Segment) bool
 }
 
 // Wait returns once the archive has been idle for [IdleTimeout]. It fails with [ErrOtherWriter] as soon as a file arrives.

@@ -5,14 +5,16 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"pgha/internal/base/wal"
 )
 
 func TestDecideArchiveIdle(t *testing.T) {
 	at := time.Date(2026, 12, 21, 14, 0, 0, 0, time.UTC)
 	listing := func(times ...time.Time) Archive {
-		a := Archive{Segments: map[Segment]time.Time{}}
+		a := Archive{Segments: map[wal.Segment]time.Time{}}
 		for i, archived := range times {
-			a.Segments[Segment{Timeline: 1, File: uint32(7 + i)}] = archived
+			a.Segments[wal.Segment{Timeline: 1, File: uint32(7 + i)}] = archived
 		}
 		return a
 	}
@@ -55,9 +57,9 @@ func TestIdlePrimaryCountsAsWriter(t *testing.T) {
 
 func TestOwnWALIsNoOtherWriter(t *testing.T) {
 	now := time.Now()
-	w := IdleWatch{IsOwn: func(s Segment) bool { return s.File == 7 }}
+	w := IdleWatch{IsOwn: func(s wal.Segment) bool { return s.File == 7 }}
 	for file, want := range map[uint32]error{7: nil, 8: ErrOtherWriter} {
-		if _, err := w.decideIdle(Archive{Segments: map[Segment]time.Time{{File: file}: now}}, now, 0); !errors.Is(err, want) {
+		if _, err := w.decideIdle(Archive{Segments: map[wal.Segment]time.Time{{File: file}: now}}, now, 0); !errors.Is(err, want) {
 			t.Errorf("file %d: got %v, want %v", file, err, want)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/internal/base/run"
+	"pgha/internal/base/wal"
 )
 
 // The samples are output of pgBackRest 2.45.
@@ -77,12 +78,14 @@ const twoBackups = `[{"archive":[{"database":{"id":1,"repo-key":1},"id":"15-1","
 func TestParseInfo(t *testing.T) {
 	full := Backup{
 		Label: "20261221-135658F", Repo: 1, Full: true, Start: time.Unix(1797861418, 0).UTC(), Stop: time.Unix(1797861426, 0).UTC(),
-		Archive: "15-1", From: Segment{1, 0, 2}, To: Segment{1, 0, 3}, StopLSN: 0x3000050, Size: 22992591, StoredSize: 2833744,
+		Archive: "15-1", From: wal.Segment{Timeline: 1, File: 2}, To: wal.Segment{Timeline: 1, File: 3},
+		StopLSN: 0x3000050, Size: 22992591, StoredSize: 2833744,
 	}
 	incremental := Backup{
 		Label: "20261221-135658F_20261221-135707I", Repo: 1, DependsOn: []string{"20261221-135658F"},
 		Start: time.Unix(1797861427, 0).UTC(), Stop: time.Unix(1797861429, 0).UTC(),
-		Archive: "15-1", From: Segment{1, 0, 5}, To: Segment{1, 0, 5}, StopLSN: 0x5000100, Size: 22992591, StoredSize: 464, Damaged: true,
+		Archive: "15-1", From: wal.Segment{Timeline: 1, File: 5}, To: wal.Segment{Timeline: 1, File: 5},
+		StopLSN: 0x5000100, Size: 22992591, StoredSize: 464, Damaged: true,
 	}
 	got, err := ParseInfo([]byte(twoBackups))
 	if diff := cmp.Diff(Info{Repos: []RepoInfo{{Number: 1}}, Backups: []Backup{full, incremental}, Running: true}, got); err != nil ||
@@ -159,12 +162,12 @@ func FuzzAnswers(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		info, _ := ParseInfo(append([]byte(nil), data...))
 		a, _ := ParseArchive(bytes.NewReader(data))
-		fork, err := ParseHistory(data)
+		fork, err := wal.ParseFork(data)
 		if err == nil && a.Forks != nil {
 			a.Forks[2] = fork
 		}
-		for _, g := range FindGaps(a, info.Backups, DefaultSegmentSize) {
-			if g.Last.number(DefaultSegmentSize) < g.First.number(DefaultSegmentSize) {
+		for _, g := range FindGaps(a, info.Backups, wal.DefaultSegmentSize) {
+			if g.Last.Number(wal.DefaultSegmentSize) < g.First.Number(wal.DefaultSegmentSize) {
 				t.Errorf("a gap from %s to %s", g.First, g.Last)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"pgha/internal/base/wal"
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/objectstore"
 )
@@ -84,7 +85,7 @@ func TestProbe(t *testing.T) {
 	}
 	archive, err := r.Archive(ctx, 3, info.Backups[0].Archive)
 	must.Succeed(t, err)
-	if gaps := FindGaps(archive, info.Backups, DefaultSegmentSize); len(gaps) > 0 {
+	if gaps := FindGaps(archive, info.Backups, wal.DefaultSegmentSize); len(gaps) > 0 {
 		t.Errorf("the repository in use lacks %+v", gaps)
 	}
 }

@@ -22,11 +22,11 @@ import (
 
 	"pgha/internal/base/host"
 	"pgha/internal/base/pace"
-	"pgha/internal/base/pgdata"
 	"pgha/internal/base/pgsession"
 	"pgha/internal/base/priority"
 	"pgha/internal/base/run"
 	"pgha/internal/base/stall"
+	"pgha/internal/base/wal"
 )
 
 const (
@@ -109,7 +109,7 @@ func (r Runner) Check(ctx context.Context) error {
 // Push archives the WAL file at an absolute path. An identical file in the archive is not an error.
 func (r Runner) Push(ctx context.Context, file string) error {
 	args := []string{file}
-	if _, err := ParseSegment(filepath.Base(file)); err == nil {
+	if wal.IsSegmentName(filepath.Base(file)) {
 		// The segment's header identifies the database, whose pg_control may be lost.
 		args = []string{"--reset-pg1-path", file}
 	}
@@ -173,7 +173,7 @@ type RestoreOptions struct {
 	// LowPriority yields CPU and I/O to PostgreSQL. It suits restores that cause no downtime.
 	LowPriority bool
 	// LastWAL, unless it is zero, hides all later WAL files from the recovery, on any timeline.
-	LastWAL Segment
+	LastWAL wal.Segment
 }
 
 func (o RestoreOptions) args() []string {
@@ -291,17 +291,17 @@ func (r Runner) readArchive(ctx context.Context, repo int, archive string, listF
 		return Archive{}, err
 	}
 	for timeline := range a.Forks {
-		out, err := r.output(ctx, shortTimeout, "repo-get", repoFlag(repo), fmt.Sprintf("%s/%08X.history", dir, timeline))
+		out, err := r.output(ctx, shortTimeout, "repo-get", repoFlag(repo), dir+"/"+wal.HistoryName(timeline))
 		if err != nil {
 			return Archive{}, err
 		}
 		stall.Advance(ctx)
-		if string(out) == pgdata.TimelinePlaceholder { // archived by an older version of pgha
+		if string(out) == wal.HistoryPlaceholder { // archived by an older version of pgha
 			delete(a.Forks, timeline)
 			delete(a.HistoryTimes, timeline)
 			continue
 		}
-		a.Forks[timeline], err = ParseHistory(out)
+		a.Forks[timeline], err = wal.ParseFork(out)
 		if err != nil {
 			return Archive{}, fmt.Errorf("history of timeline %d: %w", timeline, err)
 		}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"pgha/internal/base/wal"
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/safety"
 )
@@ -38,11 +39,11 @@ func TestRemoveUnexpiredBackup(t *testing.T) {
 		must.Succeed(t, err)
 		oldest := all[i+1].From
 		for s := range stored.Segments {
-			if s.number(DefaultSegmentSize) < oldest.number(DefaultSegmentSize) {
+			if s.Number(wal.DefaultSegmentSize) < oldest.Number(wal.DefaultSegmentSize) {
 				t.Errorf("without the backup %s there is still the WAL file %s", b.Label, s)
 			}
 		}
-		if gaps := FindGaps(stored, all[i+1:], DefaultSegmentSize); len(gaps) > 0 {
+		if gaps := FindGaps(stored, all[i+1:], wal.DefaultSegmentSize); len(gaps) > 0 {
 			t.Errorf("the other backups lack %+v", gaps)
 		}
 	}
@@ -75,7 +76,7 @@ func TestRecoveryDuringRepoOutage(t *testing.T) {
 	info, err := r.Info(ctx)
 	must.Succeed(t, err)
 	for n := info.Backups[0].From.File; n <= info.Backups[0].To.File; n++ {
-		file := Segment{Timeline: 1, File: n}.String()
+		file := wal.Segment{Timeline: 1, File: n}.String()
 		must.Succeed(t, r.Get(ctx, 1, file, filepath.Join(next.dataDir(), "pg_wal", file)))
 	}
 	must.Succeed(t, os.Rename(store, store+".away"))

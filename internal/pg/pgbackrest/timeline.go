@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"pgha/internal/base/wal"
 )
 
 // TimelinePath maps a timeline and its ancestors to the LSN at which recovery leaves each. Backups and WAL on branches that a
@@ -25,7 +27,7 @@ func (a Archive) NewestTimeline(backups []Backup) uint32 {
 
 // Union is the WAL of two repositories. A file that both have counts as archived at the earlier time.
 func (a Archive) Union(b Archive) Archive {
-	forks := map[uint32]Fork{}
+	forks := map[uint32]wal.Fork{}
 	maps.Copy(forks, b.Forks)
 	maps.Copy(forks, a.Forks)
 	return Archive{Segments: earliest(a.Segments, b.Segments), Forks: forks, HistoryTimes: earliest(a.HistoryTimes, b.HistoryTimes)}
@@ -48,7 +50,7 @@ func earliest[K comparable](a, b map[K]time.Time) map[K]time.Time {
 func (a Archive) LastFileStart(timeline uint32, size uint64) (start uint64) {
 	for s := range a.Segments {
 		if s.Timeline == timeline {
-			start = max(start, s.number(size)*size)
+			start = max(start, s.Start(size))
 		}
 	}
 	return start
@@ -82,7 +84,7 @@ func (p TimelinePath) Backups(all []Backup) []Backup {
 func (p TimelinePath) Gaps(all []Gap, size uint64) []Gap {
 	return slices.DeleteFunc(slices.Clone(all), func(g Gap) bool {
 		forkLSN, onPath := p[g.First.Timeline]
-		return !onPath || g.First.number(size) >= forkLSN/size && forkLSN != math.MaxUint64
+		return !onPath || g.First.Number(size) >= forkLSN/size && forkLSN != math.MaxUint64
 	})
 }
 
@@ -115,7 +117,7 @@ func (a Archive) TimelineSpans(backups []Backup, size uint64) []TimelineSpan {
 		if floor := floors[s.Timeline]; floor.Sub(at) > maxArchiveDisorder {
 			at = floor
 		}
-		record(s.Timeline, at, s.number(size))
+		record(s.Timeline, at, s.Number(size))
 	}
 	for _, b := range backups {
 		start, floor := b.Start, floors[b.From.Timeline]
@@ -123,7 +125,7 @@ func (a Archive) TimelineSpans(backups []Backup, size uint64) []TimelineSpan {
 		if floor.Sub(start) > maxArchiveDisorder && a.Segments[b.From].Sub(start).Abs() <= maxArchiveDisorder {
 			start = floor
 		}
-		record(b.From.Timeline, start, b.From.number(size))
+		record(b.From.Timeline, start, b.From.Number(size))
 	}
 	for timeline, at := range a.HistoryTimes {
 		if all[timeline] == nil || at.Before(all[timeline].Start) { // each promotion archives all history files again
@@ -149,12 +151,12 @@ const maxArchiveDisorder = 5 * time.Minute
 func (a Archive) earliestTimes(size uint64) map[uint32]time.Time {
 	last := map[uint32]uint64{}
 	for s := range a.Segments {
-		last[s.Timeline] = max(last[s.Timeline], s.number(size))
+		last[s.Timeline] = max(last[s.Timeline], s.Number(size))
 	}
 	out := map[uint32]time.Time{}
 	for timeline, fork := range a.Forks {
-		out[timeline] = a.Segments[segmentAt(timeline, fork.LSN/size, size)]
-		if parent := a.Segments[segmentAt(fork.Parent, last[fork.Parent], size)]; parent.Before(out[timeline]) {
+		out[timeline] = a.Segments[wal.SegmentAt(timeline, fork.LSN/size, size)]
+		if parent := a.Segments[wal.SegmentAt(fork.Parent, last[fork.Parent], size)]; parent.Before(out[timeline]) {
 			out[timeline] = parent
 		}
 	}

@@ -7,14 +7,17 @@ import (
 	"strings"
 	"testing"
 
+	"pgha/internal/base/wal"
 	"pgha/tests/kit/must"
 )
 
 // Timeline 2 forks from 1 in segment 5 after a PITR, 3 continues 2, and 4 forks from the end of 1.
 func TestTimelinePath(t *testing.T) {
-	const size = DefaultSegmentSize
-	a := Archive{Forks: map[uint32]Fork{2: {Parent: 1, LSN: 5*size + 100}, 3: {Parent: 2, LSN: 7 * size}, 4: {Parent: 1, LSN: 20 * size}}}
-	at := func(timeline, file uint32) Segment { return Segment{Timeline: timeline, File: file} }
+	const size = wal.DefaultSegmentSize
+	a := Archive{Forks: map[uint32]wal.Fork{
+		2: {Parent: 1, LSN: 5*size + 100}, 3: {Parent: 2, LSN: 7 * size}, 4: {Parent: 1, LSN: 20 * size},
+	}}
+	at := func(timeline, file uint32) wal.Segment { return wal.Segment{Timeline: timeline, File: file} }
 	backup := func(label string, timeline, file uint32, end uint64) Backup {
 		return Backup{Label: label, From: at(timeline, file), To: at(timeline, file), StopLSN: end}
 	}
