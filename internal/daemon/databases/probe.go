@@ -34,7 +34,7 @@ func (m *Manager) loginProbeJob() schedule.Job {
 		if w.View.Leader != plan.primary {
 			plan.restart(w.View.Leader)
 		}
-		if !w.ViewFresh || w.View.Leader == "" || w.Restoring != nil { // other conditions explain why clients wait
+		if !w.ViewFresh || w.View.Leader == "" || w.RestoreUnfinished() { // other conditions explain why clients wait
 			plan.restart("")
 		} else if names := m.probedDatabases.Load(); names != nil {
 			plan.setDatabases(*names, time.Now())

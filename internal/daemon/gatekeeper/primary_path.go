@@ -79,7 +79,7 @@ func (k *Keeper) primaryPathJob() schedule.Job {
 // findRoutedPrimary returns the other node to which HAProxy sends writers, and which should admit them. Both results may be zero.
 func (k *Keeper) findRoutedPrimary(ctx context.Context) (cluster.Member, haproxy.ServerStat) {
 	w, s := k.n.World(), k.Status()
-	holdsClients := w.Restoring != nil && !w.Restoring.Serves || w.Major != nil && !w.Major.Done
+	holdsClients := w.RestoreHoldsClients() || w.MajorUpgradeUnderway()
 	owner, err := k.n.Member(s.Owner)
 	if err != nil || s.Owner == k.n.Config.Name || s.State != gate.Open || holdsClients {
 		return cluster.Member{}, haproxy.ServerStat{}

@@ -78,7 +78,7 @@ func jobFaults(job schedule.Stats) (out api.Conditions) {
 // explainsJobFault reports whether the node lacks something that jobs need, and that status already shows.
 func explainsJobFault(fault api.Code, w node.World, r api.Report) bool {
 	switch {
-	case !w.ViewFresh, w.View.Leader == "", w.Restoring != nil, r.OutOfService != "":
+	case !w.ViewFresh, w.View.Leader == "", w.RestoreUnfinished(), r.OutOfService != "":
 		return true
 	case r.Role == cluster.RoleData && r.Postgres.Role == "":
 		return true

@@ -21,7 +21,7 @@ func Decide(f Facts) api.NextSteps {
 		return afterExclusion(self)
 	case f.Primary != "" && self.OutOfService != "":
 		return ForMember(f, self)
-	case f.Primary != "" && f.Quorum == QuorumPresent && f.Restoring == nil && f.Major == nil:
+	case f.Primary != "" && f.Quorum == QuorumPresent && f.BlockingRestore == nil && f.BlockingUpgrade == nil:
 		return restoreRedundancy(f)
 	case len(f.LockedOut) > 0: // the members that seem lost may be serving
 		return removeObstacles(f)
@@ -35,9 +35,9 @@ func Decide(f Facts) api.NextSteps {
 		return wait("wait a few seconds; if this persists: pgha logs etcd")
 	case f.Quorum == QuorumLost:
 		return regainQuorum(f)
-	case f.Restoring != nil:
-		return FinishRestore(*f.Restoring, f.Members)
-	case f.Major != nil:
+	case f.BlockingRestore != nil:
+		return FinishRestore(*f.BlockingRestore, f.Members)
+	case f.BlockingUpgrade != nil:
 		return finishUpgrade(f)
 	}
 	return regainPrimary(f)

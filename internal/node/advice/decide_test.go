@@ -93,7 +93,7 @@ func TestDecide(t *testing.T) {
 		"and may have further commits": {func(f *Facts, _, _ member) { loseSiteInMove(f, false) },
 			"start_host n1; start_host w; run n2 pgha site move --allow-data-loss"},
 		"a stopped restore": {func(f *Facts, _, _ member) {
-			f.Restoring = &api.Restoring{Node: "n1", Stopped: true, GoOn: "pgha restore"}
+			f.BlockingRestore = &api.Restoring{Node: "n1", Stopped: true, GoOn: "pgha restore"}
 		},
 			"run n1 pgha restore"},
 	} {

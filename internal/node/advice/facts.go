@@ -51,9 +51,9 @@ type Facts struct {
 	FailoverBlocker string
 	Paused          bool
 
-	Restoring *api.Restoring    // nil unless it blocks clients
-	Major     *api.MajorUpgrade // nil unless it blocks clients
-	Sites     Sites
+	BlockingRestore *api.Restoring    // nil unless a restore holds the clients
+	BlockingUpgrade *api.MajorUpgrade // nil unless a major upgrade holds the clients
+	Sites           Sites
 }
 
 func (f Facts) member(name string) api.MemberStatus {

@@ -31,8 +31,8 @@ func FinishRestore(r api.Restoring, members []api.MemberStatus) api.NextSteps {
 
 // finishUpgrade needs no command, because pgha finishes or rolls back a major upgrade once its node answers.
 func finishUpgrade(f Facts) api.NextSteps {
-	if !f.member(f.Major.Node).Reachable {
-		return StartHosts(f.Major.Node)
+	if !f.member(f.BlockingUpgrade.Node).Reachable {
+		return StartHosts(f.BlockingUpgrade.Node)
 	}
 	return wait(followAdvice)
 }

@@ -18,7 +18,7 @@ func lossConditions(o observation, f advice.Facts, m api.MemberStatus) (out api.
 	case api.CodeDiskRolledBack:
 		add(api.CodeDiskRolledBack, "the disk of "+m.Name+" was reverted to a snapshot")
 	}
-	isFilled := o.isNew || o.restoring != nil || f.Major != nil || f.Quorum == advice.QuorumUnknown ||
+	isFilled := o.isNew || o.restoring != nil || f.BlockingUpgrade != nil || f.Quorum == advice.QuorumUnknown ||
 		f.Primary != "" && !m.DataDir.Blocked
 	switch {
 	case m.DataDir.State == api.DataDirUnmounted:

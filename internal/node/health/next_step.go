@@ -26,11 +26,12 @@ func (o observation) facts() advice.Facts {
 	case advice.QuorumElsewhere:
 		f.Primary = o.servingPeer
 	}
-	if o.restoring != nil && !o.restoring.Serves {
-		f.Restoring = o.restoring
+	w := node.World{Restoring: o.restoring, Major: o.major}
+	if w.RestoreHoldsClients() {
+		f.BlockingRestore = o.restoring
 	}
-	if o.major != nil && !o.major.Serves {
-		f.Major = o.major
+	if w.MajorUpgradeHoldsClients() {
+		f.BlockingUpgrade = o.major
 	}
 	return f
 }

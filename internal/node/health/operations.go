@@ -24,11 +24,11 @@ func markStopped(w node.World, reports map[string]api.Report) node.World {
 	runs := func(kind string) bool {
 		return slices.ContainsFunc(running, func(o api.Operation) bool { return o.Kind == kind })
 	}
-	if w.Restoring != nil && !runs(string(api.OpRestore)) {
+	if w.RestoreUnfinished() && !runs(string(api.OpRestore)) {
 		w.Restoring = new(*w.Restoring)
 		w.Restoring.Stopped = true
 	}
-	if w.Major != nil && w.MajorIsDriven && !runs(string(api.OpUpgradeMajor)) {
+	if w.MajorUpgradeUnfinished() && w.MajorIsDriven && !runs(string(api.OpUpgradeMajor)) {
 		w.Major = new(*w.Major)
 		w.Major.Stopped = true
 	}

@@ -24,14 +24,14 @@ func describeOutage(o observation, f advice.Facts, v verdict) verdict {
 		return describeBrokenPaths(o, v)
 	case f.Quorum == advice.QuorumLost:
 		return describeQuorumLoss(o, v)
-	case f.Restoring != nil:
+	case f.BlockingRestore != nil:
 		v.outage = api.CodeRestoreRunning
 		v.text = fmt.Sprintf("%s %s on %s (started %s): clients are blocked until the database is verified",
 			o.restoring.What, progressVerb(o.restoring.Stopped), o.restoring.Node, o.restoring.Since.UTC().Format("15:04:05Z"))
 		if slices.Contains(unreachableNames(o.members, func(api.MemberStatus) bool { return true }), o.restoring.Node) {
 			v.text = o.restoring.Node + " does not answer; " + v.text
 		}
-	case f.Major != nil:
+	case f.BlockingUpgrade != nil:
 		v.outage = api.CodeMajorUpgrade
 		v.text = fmt.Sprintf("%s %s on %s (started %s): clients wait until it finishes",
 			o.major, progressVerb(o.major.Stopped), o.major.Node, o.major.Since.UTC().Format("15:04:05Z"))

@@ -137,7 +137,8 @@ func (m *Manager) ReconcileHAProxy(ctx context.Context, w node.World) error {
 	if w.Settings.Pooler != "" {
 		c.Pooler, c.CancelSocket = poolerPort, m.cancelSocket()
 	}
-	if w.Major != nil && !w.Major.Done || m.longWaitUntil.After(time.Now()) && w.View.Leader == "" {
+	stillAwaitsPrimary := m.longWaitUntil.After(time.Now()) && w.View.Leader == ""
+	if w.MajorUpgradeUnderway() || stillAwaitsPrimary {
 		m.longWaitUntil = time.Now().Add(longWaitGracePeriod)
 	}
 	// A reload strands waiting sessions in a worker that no longer checks for a primary.

@@ -86,7 +86,7 @@ func (g *RewindGuard) addFacts(ctx context.Context, q *launcherQuestion) error {
 	if err != nil {
 		return err
 	}
-	if w.Restoring == nil { // otherwise the record may describe the replaced files
+	if !w.RestoreUnfinished() { // otherwise the record may describe the replaced files
 		q.PrimaryData = known[q.Primary]
 	}
 	q.Held = isHeld(g.n)

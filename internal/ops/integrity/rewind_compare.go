@@ -46,7 +46,7 @@ func (g *RewindGuard) addComparison(ctx context.Context, q *launcherQuestion) er
 		return err
 	}
 	question := forkQuestion{primary: q.Primary, timeline: q.timeline, fork: q.fork, end: q.end}
-	question.isRestored = q.Restored || g.n.World().Restoring != nil
+	question.isRestored = q.Restored || g.n.World().RestoreUnfinished()
 	c := forkComparison{forkQuestion: question, n: g.n, member: primary, retryTime: forkRetryTime}
 	result, err := g.pending.await(ctx, question, c.run)
 	if err != nil {

@@ -48,7 +48,7 @@ func isHeld(n *node.Node) bool {
 func RestoreHoldJob(n *node.Node) schedule.Job {
 	mustKeep := func() bool {
 		w := n.World()
-		if w.Restoring == nil || w.Restoring.Serves || w.Restoring.Node == n.Config.Name {
+		if !w.RestoreHoldsClients() || w.Restoring.Node == n.Config.Name {
 			return false
 		}
 		facts := datasafety.Facts{Occasion: datasafety.Revert, Node: n.Config.Name, Primary: w.Restoring.Node, PrimaryData: w.Data[w.Restoring.Node]}

@@ -52,7 +52,7 @@ func currentStates(w node.World, records map[string]record) states {
 // isKeptByRestore reports whether a record describes a replica before a finished restore, which has at most rewound its files.
 func isKeptByRestore(w node.World, m cluster.Member, r record) bool {
 	parts := strings.Split(r.Copy, "/")
-	if len(parts) != 3 || w.Restoring != nil || w.RestoredOn == "" || w.RestoredOn == m.Name {
+	if len(parts) != 3 || w.RestoreUnfinished() || w.RestoredOn == "" || w.RestoredOn == m.Name {
 		return false
 	}
 	parts[1] = strconv.FormatInt(w.RestoredAt.Unix(), 10)

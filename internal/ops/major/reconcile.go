@@ -249,7 +249,7 @@ func (u *Upgrader) MarkReconciled(w node.World) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.reconciledPhase = ""
-	if w.Major != nil {
+	if w.MajorUpgradeUnfinished() {
 		u.reconciledPhase = phase(w.Major.Phase)
 	}
 }

@@ -176,7 +176,7 @@ func observeLeave(w node.World, s api.Status, name string) leaveObservation {
 	active := w.DataNodesIn(w.Settings.ActiveSite())
 	o.lastInSite = len(active) == 1 && active[0].Name == name &&
 		slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Remote && m.Role == cluster.RoleData })
-	restoring := w.Restoring != nil && !w.Restoring.Serves && w.Restoring.Node == name
+	restoring := w.RestoreHoldsClients() && w.Restoring.Node == name
 	var isIntact, hasIntactCopy bool
 	for _, m := range s.Members {
 		switch {

@@ -156,7 +156,8 @@ func (r *Recovery) changeSnapshotJob() schedule.Job {
 		While: func() bool {
 			w := r.n.World()
 			// A snapshot from the middle of a restore would resume it.
-			return w.ViewFresh && w.View.SystemID != "" && w.Restoring == nil && r.deps.Etcd() != nil && r.n.Generations().Joined.Number > 0
+			return w.ViewFresh && w.View.SystemID != "" && !w.RestoreUnfinished() &&
+				r.deps.Etcd() != nil && r.n.Generations().Joined.Number > 0
 		},
 		Run: func(ctx context.Context) error {
 			present := state()
