@@ -57,7 +57,7 @@ func (d *Daemon) stopReason() systemd.StopReason {
 // switchOverBeforeStop switches over while all components still run, if PostgreSQL is going to stop with the node. It is best
 // effort: a failure is reported, and the node stops anyway.
 func (d *Daemon) switchOverBeforeStop(ctx context.Context, reason systemd.StopReason) {
-	if d.keeper == nil || reason == systemd.RestartUnit || d.holds.StartsBlocked() || !d.keeper.Status().Self {
+	if d.keeper == nil || reason == systemd.RestartUnit || d.holds.StartsBlocked() || !d.HoldsLease() {
 		return
 	}
 	err := stepDown(d.extendStop(ctx), d.databases.Checkpoint, func(ctx context.Context) error {

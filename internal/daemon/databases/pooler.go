@@ -67,10 +67,10 @@ func (m *Manager) poolerAuthJob() schedule.Job {
 	stop := func() {
 		state = lookupState{}
 		m.n.SetFindings(api.CodePoolerLogins, nil)
-		m.clearUnless(m.isPrimary(), api.CodePoolerRole)
+		m.clearUnless(m.holdsLeaseAsPrimary(), api.CodePoolerRole)
 	}
 	// Before the settings are read, the pooler could seem to be off.
-	applies := func() bool { return m.isPrimary() && m.n.World().SettingsRev != 0 }
+	applies := func() bool { return m.holdsLeaseAsPrimary() && m.n.World().SettingsRev != 0 }
 	return schedule.Job{Name: "let the pooler into databases", Long: true, While: applies, On: func() any { return m.readLookupInput() },
 		Every: needsInterval, Sooner: sooner, Run: run, Stop: stop}
 }

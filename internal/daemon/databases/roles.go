@@ -43,8 +43,8 @@ func (m *Manager) rolesJob() schedule.Job {
 		m.reportAsPrimary(ctx, api.CodeDatabaseRoles, err)
 		return nil
 	}
-	stop := func() { m.clearUnless(m.isPrimary(), api.CodeDatabaseRoles) }
-	return schedule.Job{Name: "check roles", While: m.isPrimary, Every: roleCheckInterval, Run: run, Stop: stop}
+	stop := func() { m.clearUnless(m.holdsLeaseAsPrimary(), api.CodeDatabaseRoles) }
+	return schedule.Job{Name: "check roles", While: m.holdsLeaseAsPrimary, Every: roleCheckInterval, Run: run, Stop: stop}
 }
 
 // reportAsPrimary records the result of a primary's job, unless it failed because the server was stopping, as in a switchover.

@@ -25,7 +25,7 @@ func (m *Manager) xminJob() schedule.Job {
 	firstSeen := map[string]time.Time{}
 	run := func(ctx context.Context) error {
 		// This is not in While, or each late probe would restart the delay.
-		if !m.isPrimary() && m.deps.Watcher.Latest().Kind != postgres.Recovery {
+		if !m.holdsLeaseAsPrimary() && m.deps.Watcher.Latest().Kind != postgres.Recovery {
 			clear(firstSeen)
 			return nil
 		}

@@ -164,7 +164,7 @@ func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Se
 // PrepareStop waits for long transactions without blocking clients, and arranges for new connections to be held when Patroni is
 // about to stop PostgreSQL. syncFloating applies the gate's status to the floating address and returns the address, if any.
 func (k *Keeper) PrepareStop(ctx context.Context, req switchover.HoldRequest, syncFloating func() netip.Addr) (none node.None, err error) {
-	if !k.Gate.Status().Self {
+	if !k.n.HoldsLease() {
 		return none, cluster.Errorf(cluster.CodeConflict, "%s is not the primary", k.n.Config.Name)
 	}
 	k.pauseBypass(ctx, req.Drain+plannedStopTimeout)
@@ -185,7 +185,7 @@ func (k *Keeper) PrepareStop(ctx context.Context, req switchover.HoldRequest, sy
 // unannounced stop is not delayed.
 func (k *Keeper) quiesce(ctx context.Context, c *pgx.Conn) error {
 	p := k.planned.Load()
-	if p == nil || p.result.Load() != nil || p.expired() != nil || !k.Gate.Status().Self {
+	if p == nil || p.result.Load() != nil || p.expired() != nil || !k.n.HoldsLease() {
 		return nil
 	}
 	k.holdFloating(ctx, p)
@@ -287,7 +287,7 @@ func terminateDrained(ctx context.Context, c *pgx.Conn, pids, chained []int, dea
 func (k *Keeper) releaseAfterSwitchover() {
 	ctx, cancel := context.WithTimeout(context.Background(), switchover.HoldTimeout)
 	defer cancel()
-	poll.Holds(ctx, 50*time.Millisecond, 0, func() bool { return !k.Gate.Status().Self })
+	poll.Holds(ctx, 50*time.Millisecond, 0, func() bool { return !k.n.HoldsLease() })
 	_ = k.releaseConnections(ctx)
 }
 
@@ -310,7 +310,7 @@ func (k *Keeper) ReleaseHold(ctx context.Context) (switchover.HoldResult, error)
 	}
 	err := k.releaseConnections(ctx)
 	k.pauseBypass(ctx, 0)
-	if k.Gate.Status().Self { // asynchronous: the caller must not wait for an unreachable node
+	if k.n.HoldsLease() { // asynchronous: the caller must not wait for an unreachable node
 		k.announceHold(ctx, 0)
 		go k.deps.Programs.ResumePoolers(context.WithoutCancel(ctx))
 	}

@@ -46,7 +46,7 @@ func (k *Keeper) forwardProbes(ctx context.Context) {
 			PatroniUp: k.isPatroniUp(),
 			Stopping:  k.deps.Holds.IsDownExpected(),
 		}
-		if p.Kind == postgres.Recovery && k.Status().Self {
+		if p.Kind == postgres.Recovery && k.n.HoldsLease() {
 			l.PatroniStarved = k.deps.Programs.SamplePatroniStarved()
 			l.PromotionAdvanced = promotion.Advanced(p.PID, time.Now())
 		} else {

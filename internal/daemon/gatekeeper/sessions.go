@@ -64,7 +64,7 @@ func (k *Keeper) unblockPromotion(ctx context.Context) {
 			warned = true
 			k.n.Log.Warn("read-only sessions may delay the promotion", "err", err)
 		}
-		if !poll.Sleep(ctx, unblockInterval) || !k.Gate.Status().Self {
+		if !poll.Sleep(ctx, unblockInterval) || !k.n.HoldsLease() {
 			return
 		}
 		if kind := k.deps.Watcher.Latest().Kind; kind == postgres.Primary || kind == postgres.Gone {

@@ -97,7 +97,7 @@ func (r *reactor) endStalledShutdown(ctx context.Context, server postmaster) err
 	}
 	v := l.View
 	action := decideStalledShutdown(shutdownObservation{
-		leader: v.Leader == n.Config.Name, paused: v.Paused, downExpected: r.g.deps.Holds.IsDownExpected(),
+		leader: n.HoldsLeaderKey(v), paused: v.Paused, downExpected: r.g.deps.Holds.IsDownExpected(),
 		synchronous: v.Synchronous(), standbys: v.Sync.Standbys, target: v.Request.Member,
 	})
 	const event = "killing PostgreSQL, whose shutdown makes no progress"
@@ -115,8 +115,8 @@ func (r *reactor) endStalledShutdown(ctx context.Context, server postmaster) err
 		done := r.g.deps.Holds.BeginRestart() // keeps the write lease on this node
 		defer done()
 		err = r.killPatroniAndPostgres(killCtx)
-		isPrimary := func() bool { return r.watcher.Latest().Kind == postgres.Primary }
-		poll.Holds(ctx, postgres.ShutdownSampleInterval, postgresRestartTimeout, isPrimary)
+		answersAsPrimary := func() bool { return r.watcher.Latest().Kind == postgres.Primary }
+		poll.Holds(ctx, postgres.ShutdownSampleInterval, postgresRestartTimeout, answersAsPrimary)
 	}
 	return err
 }

@@ -74,7 +74,7 @@ func (m *Manager) advanceJob(runner *ops.Runner) schedule.Job {
 
 func (m *Manager) hasWork() bool {
 	w := m.n.World()
-	if w.View.Leader != m.n.Config.Name {
+	if !m.n.HoldsLeaderKey(w.View) {
 		return false
 	}
 	return w.UpdateRun.IsRunning() || isDue(w.UpdateRun, w.Settings, m.now())

@@ -49,7 +49,7 @@ func poolerErrorsJob(n *node.Node) schedule.Job {
 	log, seen := unread, poolerErrors{}
 	applies := func() bool {
 		w := n.World()
-		return w.Settings.Pooler == string(pgbouncer.Transaction) && w.View.Leader == n.Config.Name
+		return w.Settings.Pooler == string(pgbouncer.Transaction) && n.HoldsLeaderKey(w.View)
 	}
 	run := func(context.Context) error {
 		now := time.Now()

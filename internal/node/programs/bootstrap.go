@@ -161,7 +161,7 @@ func (m *Manager) reconcileDynamicConfig(ctx context.Context, w node.World, cfg 
 	if !w.ViewFresh {
 		return nil
 	}
-	if w.View.SystemID != "" && w.View.Leader == m.n.Config.Name {
+	if w.View.SystemID != "" && m.n.HoldsLeaderKey(w.View) {
 		if err := m.clearBootstrapMarker(); err != nil {
 			return err
 		}

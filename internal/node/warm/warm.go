@@ -120,7 +120,7 @@ func (w *Warmer) Job() schedule.Job {
 	}
 	applies := func() bool {
 		world := w.n.World()
-		return !world.Settings.NoCacheWarming && world.View.Leader != w.n.Config.Name
+		return !world.Settings.NoCacheWarming && !w.n.HoldsLeaderKey(world.View)
 	}
 	return schedule.Job{
 		Name: "warm the page cache", Long: true, While: applies, Every: roundInterval, WaitFirst: true, Run: run, Stop: forget,

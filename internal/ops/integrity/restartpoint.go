@@ -28,7 +28,7 @@ func restartpointJob(n *node.Node) schedule.Job {
 	isRunningReplica := func() bool {
 		view := n.World().View
 		self, _ := view.Member(n.Config.Name)
-		return view.Leader != n.Config.Name && patroni.IsRunningState(self.State)
+		return !n.HoldsLeaderKey(view) && patroni.IsRunningState(self.State)
 	}
 	run := func(ctx context.Context) error {
 		recent, err := readRecentDatabases(ctx, n)

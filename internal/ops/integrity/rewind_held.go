@@ -51,7 +51,9 @@ func RestoreHoldJob(n *node.Node) schedule.Job {
 		if !w.RestoreHoldsClients() || w.Restoring.Node == n.Config.Name {
 			return false
 		}
-		facts := datasafety.Facts{Occasion: datasafety.Revert, Node: n.Config.Name, Primary: w.Restoring.Node, PrimaryData: w.Data[w.Restoring.Node]}
+		facts := datasafety.Facts{
+			Occasion: datasafety.Revert, Node: n.Config.Name, Primary: w.Restoring.Node, PrimaryData: w.Data[w.Restoring.Node],
+		}
 		return datasafety.Decide(facts).Action == datasafety.MoveAside
 	}
 	return schedule.Job{

@@ -11,7 +11,7 @@ import (
 // PublishInitTokens stores join tokens for the secrets given to init, as soon as this node is the primary that joining nodes can
 // copy. It does so only once, so a revoked token stays revoked.
 func (m *Manager) PublishInitTokens(ctx context.Context, w node.World) error {
-	if m.initTokensPublished || len(m.n.State.SharedTokens) == 0 || !w.ViewFresh || w.View.Leader != m.n.Config.Name {
+	if m.initTokensPublished || len(m.n.State.SharedTokens) == 0 || !w.ViewFresh || !m.n.HoldsLeaderKey(w.View) {
 		return nil
 	}
 	store, err := m.n.Store()

@@ -214,7 +214,7 @@ func waitInService(ctx context.Context, n *node.Node, o *ops.Run, name string) e
 			m, l, err := readMember(ctx, n, name)
 			applied, running := checkPatroniTags(n.World(), l.View, m)
 			_, primaryReachable := n.Peers.RecentReports()[l.View.Leader]
-			suffix := inServiceText(name, l.View, primaryReachable || l.View.Leader == n.Config.Name)
+			suffix := inServiceText(name, l.View, primaryReachable || n.HoldsLeaderKey(l.View))
 			switch {
 			case err != nil:
 				return "", false, nil
