@@ -93,8 +93,8 @@ func (d *Daemon) backupDeps() backup.Deps {
 			return &syscall.Credential{Uid: u.UID, Gid: u.GID, Groups: u.Groups}
 		},
 		State: d.recovery.ExportBundle, Generation: d.selfFence.Generation, ObserveGeneration: d.selfFence.ObserveGeneration,
-		Executable: d.image.Installed, CanBackUpReplica: true,
-		Install: d.programs.InstallPgBackRest, OlderClaims: restore.OlderClaims,
+		Executable: d.image.Installed,
+		Install:    d.programs.InstallPgBackRest, OlderClaims: restore.OlderClaims,
 		DatabaseSize: func(ctx context.Context) (size int64, err error) {
 			self, err := d.Member(d.Config.Name)
 			if err != nil {
