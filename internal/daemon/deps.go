@@ -49,9 +49,8 @@ func (d *Daemon) watcherConfig() postgres.Config {
 // floatingDeps returns the dependencies of the floating address.
 func (d *Daemon) floatingDeps() floating.Deps {
 	return floating.Deps{
-		Keeper: d.keeper, Programs: d.programs, Holds: &d.holds, SelfFence: d.selfFence,
+		Keeper: d.keeper, Programs: d.programs, Holds: &d.holds, SelfFence: d.selfFence, Image: d.image,
 		ListConnections: d.keeper.ListConnections,
-		OnTrial:         d.image.OnTrial,
 		CountClients: func(ctx context.Context) (haproxy.ClientCounts, error) {
 			counts, err := d.programs.Runtime.CountClients(ctx)
 			counts.Total += d.keeper.CountTranslated(ctx)
@@ -63,8 +62,7 @@ func (d *Daemon) floatingDeps() floating.Deps {
 // etcdDeps returns the dependencies of the local etcd member.
 func (d *Daemon) etcdDeps() etcd.Deps {
 	return etcd.Deps{
-		Log: d.opts.Log, Started: d.started, SelfFence: d.selfFence, Keeper: d.keeper,
-		Follow: d.recovery.Follow, BootstrapFromBundle: d.recovery.BootstrapFromBundle, UnlessEvicting: d.members.UnlessEvicting,
+		Log: d.opts.Log, Started: d.started, SelfFence: d.selfFence, Keeper: d.keeper, Recovery: d.recovery, Members: d.members,
 		NextInterrupted: d.hostEvents.NextInterrupted, OnStatus: d.telemetry.RecordClusterChanges,
 	}
 }

@@ -50,12 +50,16 @@ func (d *Daemon) upgradeDeps() upgrade.Deps {
 // reexec asks the daemon to stop, leave its children running, and exec another binary. It returns at once, which gives a request
 // handler a moment to reply.
 func (d *Daemon) reexec(next *upgrade.Reexec) {
-	if d.keeper.IsInstalled() {
-		next.AsReplica = d.keeper.IsReplicaMode
-	}
 	// The watchdog is not pinged during the re-exec.
 	d.setWatchdogTimeout(reexecWatchdogTimeout)
 	d.cancelRun(next)
+}
+
+// passOnGateMode gives the gate's last mode to the next binary, if a re-exec has ended ctx. The gate must have stopped.
+func (d *Daemon) passOnGateMode(ctx context.Context) {
+	if next := (*upgrade.Reexec)(nil); errors.As(context.Cause(ctx), &next) {
+		next.GateWasReplica = d.keeper.IsReplicaMode()
+	}
 }
 
 // setWatchdogTimeout sets systemd's watchdog timeout, if the watchdog is enabled.

@@ -40,8 +40,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 	d.firewall.RouteFromOwnAddress(ctx)
 	if d.Config.Role == cluster.RoleData {
 		err = d.keeper.Install(ctx, gatekeeper.Deps{
-			Log: d.opts.Log, Owners: d.owners, Watcher: d.watcher, Programs: d.programs, Holds: &d.holds,
-			BeforePromote: d.backups.RearchiveBeforePromotion, BeforeStop: d.backups.UnblockShutdown,
+			Log: d.opts.Log, Owners: d.owners, Watcher: d.watcher, Programs: d.programs, Holds: &d.holds, Backups: d.backups,
 			WasReplica: d.image.Replica, DistrustReason: d.etcd.DistrustReason(), EtcdBlocker: d.etcd.PromotionBlocker,
 			EtcdVerified: d.etcd.IsVerified, ConfigureHeartbeat: d.heartbeatConfigFunc(), OnTrial: d.image.OnTrial,
 			CheckRewind: integrity.NewRewindGuard(d.Node).Answer, CheckReplay: integrity.NewReplayGuard(d.Node).Answer,
@@ -53,6 +52,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 	}
 	d.assemble()
 	if d.Config.Role == cluster.RoleData {
+		defer d.passOnGateMode(ctx)
 		defer d.keeper.Start(ctx)()
 		defer d.floating.Start(ctx)()
 		defer d.databases.Start(ctx)()

@@ -47,7 +47,7 @@ func (l *Local) bootstrapFromRestore(ctx context.Context) error {
 	if !l.n.State.Restored || l.n.State.Adopted != "" || l.bootstrapped.Load() {
 		return nil
 	}
-	if err := l.deps.BootstrapFromBundle(ctx); err != nil {
+	if err := l.deps.Recovery.BootstrapFromBundle(ctx); err != nil {
 		return fmt.Errorf("bootstrap the restored cluster: %w", err)
 	}
 	if err := l.MarkBootstrapped(); err != nil {

@@ -3,7 +3,6 @@
 package etcd
 
 import (
-	"context"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -13,6 +12,8 @@ import (
 	"pgha/internal/daemon/gatekeeper"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
+	"pgha/internal/ops/member"
+	"pgha/internal/ops/recovery"
 )
 
 // Deps holds what the member needs from the daemon.
@@ -22,14 +23,11 @@ type Deps struct {
 	SelfFence *selffence.Monitor
 	// Keeper is nil on a witness.
 	Keeper *gatekeeper.Keeper
-	// Follow makes one attempt to join a new generation, and BootstrapFromBundle creates the data of a restored cluster. The member is
-	// stopped during both.
-	Follow              func(context.Context, selffence.Generation) error
-	BootstrapFromBundle func(context.Context) error
+	// Recovery replaces the stopped member's data, to join a new generation or to start a restored cluster.
+	Recovery *recovery.Recovery
+	Members  *member.Manager
 	// NextInterrupted names the node that a host event will pause next, or returns "".
 	NextInterrupted func() string
-	// UnlessEvicting runs a function unless this node is removing a member.
-	UnlessEvicting func(func() error) error
 	// OnStatus receives the running member's status about once a second.
 	OnStatus func(embedded.Status)
 }

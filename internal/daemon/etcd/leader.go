@@ -279,7 +279,7 @@ func (d *LeaderDuties) PlaceLeader(ctx context.Context, srv *embedded.Server, st
 	if target == 0 || !d.isFollowing(ctx, st, target) {
 		return nil
 	}
-	return d.local.deps.UnlessEvicting(func() error {
+	return d.local.deps.Members.UnlessEvicting(func() error {
 		d.lastMove = time.Now()
 		d.local.n.Log.Info("transferring etcd leadership", "to", fmt.Sprintf("%x", target), "why", reason)
 		return srv.MoveLeader(ctx, target)

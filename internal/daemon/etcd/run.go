@@ -296,7 +296,7 @@ func hostPort(a netip.Addr, port uint16) string { return netip.AddrPortFrom(a, p
 // followGeneration makes one attempt to join g, while the local etcd member is stopped.
 func (l *Local) followGeneration(ctx context.Context, g selffence.Generation) {
 	l.n.SetEtcdState("joining a new generation")
-	if err := l.deps.Follow(ctx, g); err != nil {
+	if err := l.deps.Recovery.Follow(ctx, g); err != nil {
 		l.n.SetEtcdState(err.Error())
 		l.waitBeforeEtcdRetry(ctx, time.Second)
 	}

@@ -136,7 +136,7 @@ func (k *Keeper) serveHook(ctx context.Context) error {
 			err = &cluster.Error{Code: cluster.CodeConflict, Message: err.Error()}
 		} else {
 			lastRefusal.Store("")
-			k.deps.BeforePromote()
+			k.deps.Backups.RearchiveBeforePromotion()
 			k.n.Log.Info("PostgreSQL may be promoted")
 			go k.unblockPromotion(ctx)
 		}
@@ -148,7 +148,7 @@ func (k *Keeper) serveHook(ctx context.Context) error {
 	mux.HandleFunc("GET /v1/replay", k.serveReplayCheck)
 	mux.HandleFunc("POST /v1/stop", func(w http.ResponseWriter, r *http.Request) {
 		err := k.beforeStop(r.Context())
-		k.deps.BeforeStop() // PostgreSQL stops once this handler replies
+		k.deps.Backups.UnblockShutdown() // PostgreSQL stops once this handler replies
 		if err != nil {
 			k.n.Log.Warn("clients may see errors while PostgreSQL stops", "err", err)
 		}

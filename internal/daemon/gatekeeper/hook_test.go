@@ -35,11 +35,16 @@ func (*ownerHost) CloseGate(context.Context) error                           { r
 func (*ownerHost) SetReject(context.Context, bool) error                     { return nil }
 func (*ownerHost) Now() gate.Instant                                         { return gate.Instant{Mono: time.Hour} }
 
+type noBackups struct{}
+
+func (noBackups) RearchiveBeforePromotion() {}
+func (noBackups) UnblockShutdown()          {}
+
 func TestPromotionNeedsVerifiedEtcd(t *testing.T) {
 	var verified atomic.Bool
 	k := newKeeper()
 	k.n.Paths.Run = t.TempDir()
-	k.deps.Log, k.deps.EtcdVerified, k.deps.BeforePromote = k.n.Log, verified.Load, func() {}
+	k.deps.Log, k.deps.EtcdVerified, k.deps.Backups = k.n.Log, verified.Load, noBackups{}
 	k.deps.Owners.Postgres = &supervisor.User{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
 	k.unblocking.Store(true) // there is no PostgreSQL to unblock
 	h := &ownerHost{gate.View{Record: &gate.Record{Owner: "n1", PromiseMS: 1, State: gate.Promoting}, RecordRev: 1, Leader: "n1", Lease: 1}}

@@ -269,7 +269,7 @@ func (m *Manager) evaluateRotation(ctx context.Context, store *cluster.Store, re
 	}
 	facts := rotationFacts{phase: state.Phase, signed: state.Signed, unconfirmed: unconfirmed, joining: joining}
 	if !req.FormerDestroyed {
-		former, err := m.deps.FormerMembers(ctx)
+		former, err := m.deps.SelfFence.ReadLostMembers(ctx)
 		if err != nil {
 			return caDecision{}, err
 		}

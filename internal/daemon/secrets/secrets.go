@@ -9,24 +9,21 @@
 package secrets
 
 import (
-	"context"
 	"sync"
 
-	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
+	"pgha/internal/node/selffence"
 	"pgha/internal/ops"
 )
 
 // Deps holds the dependencies that the daemon provides.
 type Deps struct {
-	// Programs returns the managed processes, or nil on a witness.
-	Programs *programs.Manager
+	Programs  *programs.Manager // nil on a witness
+	SelfFence *selffence.Monitor
 	// EtcdTrustMismatch returns why the local etcd does not trust the current CAs, or "".
 	EtcdTrustMismatch func() string
-	// FormerMembers reads, with a quorum, the nodes that a recovery left behind.
-	FormerMembers func(context.Context) ([]cluster.Member, error)
 }
 
 // Manager manages this node's certificates, CAs and passwords.

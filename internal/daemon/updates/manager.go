@@ -22,6 +22,7 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
 	"pgha/internal/ops"
+	"pgha/internal/ops/backup"
 	"pgha/internal/ops/restart"
 	"pgha/internal/ops/switchover"
 )
@@ -34,6 +35,7 @@ type Deps struct {
 	Foreground    bool              // no service manager supervises the daemon
 	Binary        string            // path of the installed pgha
 	Programs      *programs.Manager // nil on a witness
+	Backups       *backup.Manager
 	BackupRunning func() bool
 }
 

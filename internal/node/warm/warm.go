@@ -18,6 +18,7 @@ import (
 	"pgha/internal/base/poll"
 	"pgha/internal/base/schedule"
 	"pgha/internal/node"
+	"pgha/internal/pg/postgres"
 )
 
 const (
@@ -82,15 +83,15 @@ func withRemedy(n *node.Node, err error) error {
 
 // Warmer warms this node's page cache while the node is a replica.
 type Warmer struct {
-	n         *node.Node
-	streaming func() bool
-	permille  atomic.Int64
-	budget    readBudget // of the rounds that Job starts
+	n        *node.Node
+	watcher  *postgres.Watcher
+	permille atomic.Int64
+	budget   readBudget // of the rounds that Job starts
 }
 
-// New returns a Warmer and registers its task. streaming reports whether PostgreSQL is a streaming replica.
-func New(n *node.Node, streaming func() bool) *Warmer {
-	w := &Warmer{n: n, streaming: streaming}
+// New returns a Warmer and registers its task.
+func New(n *node.Node, watcher *postgres.Watcher) *Warmer {
+	w := &Warmer{n: n, watcher: watcher}
 	urgentTask.Register(n, func(ctx context.Context, _ node.None) (node.None, error) {
 		ctx, cancel := context.WithTimeout(ctx, urgentTask.Timeout)
 		defer cancel()
@@ -132,7 +133,7 @@ func (w *Warmer) runRound(ctx context.Context, urgent bool) error {
 	primary, err := w.n.Member(w.n.World().View.Leader)
 	active := func() bool {
 		world := w.n.World()
-		return !world.Settings.NoCacheWarming && world.View.Leader == primary.Name && w.streaming()
+		return !world.Settings.NoCacheWarming && world.View.Leader == primary.Name && w.watcher.Latest().Streaming
 	}
 	if err != nil || !active() {
 		return context.Canceled

@@ -84,7 +84,7 @@ func (m *Manager) repositoryUID() uint32 {
 	if store, err := pgbackrest.ParseStore(backups.Store); err != nil || store.Kind != pgbackrest.Directory {
 		return 0
 	}
-	return m.deps.PostgresUID()
+	return m.deps.Programs.DatabaseUser().UID
 }
 
 // checkJoin returns an error if a new member cannot join. It runs before any change.

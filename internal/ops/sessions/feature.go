@@ -40,10 +40,10 @@ func Feature(n *node.Node, local *programs.Manager, borrow Borrow) ops.Feature {
 	}
 }
 
-// HistoryFeature declares the recording of active sessions, and the requests for the past. probe returns the local server's last state.
-func HistoryFeature(n *node.Node, probe func() postgres.Probe) ops.Feature {
+// HistoryFeature declares the recording of active sessions, and the requests for the past. watcher is nil on a witness.
+func HistoryFeature(n *node.Node, watcher *postgres.Watcher) ops.Feature {
 	samples := &store{dir: filepath.Join(n.Paths.Lib, "sessions"), maxBytes: maxStoreBytes}
-	r := &recorder{n: n, probe: probe, store: samples}
+	r := &recorder{n: n, watcher: watcher, store: samples}
 	return ops.Feature{
 		Endpoints: []node.Endpoint{
 			node.Operator.Allow("POST "+api.PathTopHistory,

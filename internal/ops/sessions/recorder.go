@@ -46,10 +46,10 @@ func (b *budget) advance() int {
 
 // recorder samples the local server's active sessions.
 type recorder struct {
-	n      *node.Node
-	probe  func() postgres.Probe
-	store  *store
-	budget budget
+	n       *node.Node
+	watcher *postgres.Watcher
+	store   *store
+	budget  budget
 }
 
 func (r *recorder) jobs() []schedule.Job {
@@ -63,7 +63,7 @@ func (r *recorder) jobs() []schedule.Job {
 
 // role is "" while the server does not answer.
 func (r *recorder) role() string {
-	return map[postgres.Kind]string{postgres.Primary: api.Primary, postgres.Recovery: api.Replica}[r.probe().Kind]
+	return map[postgres.Kind]string{postgres.Primary: api.Primary, postgres.Recovery: api.Replica}[r.watcher.Latest().Kind]
 }
 
 func (r *recorder) record(ctx context.Context) error {

@@ -200,8 +200,8 @@ func (im *Image) confirm() {
 type Reexec struct {
 	Path  string // the binary to run
 	state execState
-	// AsReplica is called last, after all components have stopped.
-	AsReplica func() bool
+	// GateWasReplica tells the next binary that the gate was last opened in replica mode.
+	GateWasReplica bool
 }
 
 // Error implements error.
@@ -211,7 +211,7 @@ func (r *Reexec) Error() string { return "run " + r.Path + " in this process" }
 func (r *Reexec) Exec(ctx context.Context) error {
 	h := r.state
 	h.Stop = ctx.Err() != nil
-	h.Replica = r.AsReplica != nil && r.AsReplica()
+	h.Replica = r.GateWasReplica
 	err := execImage(r.Path, h)
 	// Fall back to the current binary.
 	h.Trial, h.Reason = "", "it cannot be executed: "+err.Error()
