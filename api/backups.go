@@ -336,6 +336,8 @@ type StoreLook struct {
 	On bool `json:"on"`
 	// Problem explains why this node cannot read the repository, and gives a remedy.
 	Problem string `json:"problem,omitempty"`
+	// DeniedPath is set if Problem is that the user postgres may not access this path. Read it with [StoreLook.FindDeniedPath].
+	DeniedPath string `json:"denied_path,omitempty"`
 	// TemporaryDir is the repository's directory if that is on Azure's temporary disk.
 	TemporaryDir string `json:"temporary_dir,omitempty"`
 	// NoRoom explains why the next full backup will not fit; empty if it fits or the free space is unknown.

@@ -57,9 +57,8 @@ func Do(c *http.Client, req *http.Request, out any) error {
 		return fmt.Errorf("read response from %s: %w", url, err)
 	}
 	if resp.StatusCode >= 300 {
-		var e cluster.Error
-		if json.Unmarshal(data, &e) == nil && e.Message != "" {
-			return &e
+		if refusal := decodeRefusal(data); refusal != nil {
+			return refusal
 		}
 		return fmt.Errorf("%s %w %s", url, ErrAnswered, resp.Status)
 	}
@@ -70,4 +69,13 @@ func Do(c *http.Client, req *http.Request, out any) error {
 		return fmt.Errorf("decode response from %s: %w", url, err)
 	}
 	return nil
+}
+
+// decodeRefusal returns the [cluster.Error] in the body of an error response, or nil if the body is something else.
+func decodeRefusal(body []byte) *cluster.Error {
+	var e cluster.Error
+	if json.Unmarshal(body, &e) != nil || e.Message == "" {
+		return nil
+	}
+	return withLegacyReason(&e)
 }

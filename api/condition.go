@@ -3,6 +3,9 @@ package api
 import (
 	"cmp"
 	"slices"
+	"strings"
+
+	"pgha/internal/base/reasons"
 )
 
 // Severity is the urgency of a [Condition].
@@ -28,6 +31,12 @@ type Condition struct {
 	Text string `json:"text,omitempty"`
 	// BlocksWrites is set on the primary while clients cannot commit.
 	BlocksWrites bool `json:"blocks_writes,omitempty"`
+	// Reason is set if code must tell this condition from others with the same Code. Test it with [Condition.HasReason].
+	Reason reasons.Reason `json:"reason,omitempty"`
+	// Involved lists, with commas, the things in Message that code looks for: the directory of [CodeDiskLow], the members that may
+	// run out of WAL in [CodeReplicationSlots], and the [SessionHolder] or [PreparedHolder] of [CodeLockQueue] and [CodeVacuumHeldBack].
+	// Unlike Subject, it may change while the condition lasts. It is no slice, so that conditions stay comparable.
+	Involved string `json:"involved,omitempty"`
 }
 
 // New returns a condition with the code's default severity.
@@ -40,6 +49,26 @@ func (c Condition) On(node string) Condition { c.Node = node; return c }
 
 // About sets the subject.
 func (c Condition) About(subject string) Condition { c.Subject = subject; return c }
+
+// Involving adds names to Involved. It ignores empty ones.
+func (c Condition) Involving(names ...string) Condition {
+	all := slices.DeleteFunc(append([]string{c.Involved}, names...), func(name string) bool { return name == "" })
+	c.Involved = strings.Join(all, ",")
+	return c
+}
+
+// Involves reports whether name is listed in Involved.
+func (c Condition) Involves(name string) bool {
+	if c.Involved == "" {
+		return c.legacyInvolves(name)
+	}
+	return strings.Contains(","+c.Involved+",", ","+name+",") // a path may contain commas itself
+}
+
+// HasReason reports whether the condition has the reason r.
+func (c Condition) HasReason(r reasons.Reason) bool {
+	return cmp.Or(c.Reason, LegacyReason(c.Message)) == r
+}
 
 // ShownAs sets the line in the status.
 func (c Condition) ShownAs(text string) Condition { c.Text = text; return c }
@@ -95,6 +124,8 @@ func (c Conditions) Merged() Conditions {
 		}
 		if out[i].Message != condition.Message {
 			out[i].Message += "; " + condition.Message
+			out[i].Reason = cmp.Or(out[i].Reason, condition.Reason)
+			out[i] = out[i].Involving(condition.Involved)
 		}
 		if condition.Severity == SeverityCritical || out[i].Severity == SeverityNote {
 			out[i].Severity = condition.Severity

@@ -33,6 +33,9 @@ const (
 	EventRecovery   EventKind = "recovery"
 )
 
+// RemedyFullDisk is the remedy of the emergencies that a nearly full disk causes.
+const RemedyFullDisk = "see pgha help full-disk"
+
 // Event is an entry in the cluster's event log.
 type Event struct {
 	At      time.Time `json:"at"`
@@ -46,6 +49,8 @@ type Event struct {
 	Resolved bool `json:"resolved,omitempty"`
 	// Emergency is set if pgha gave something up to keep the database running. Such an event is also sent as a notification.
 	Emergency bool `json:"emergency,omitempty"`
+	// Remedy tells the operator what to do about an emergency. See [Event.WithRemedy] and [Event.SplitRemedy].
+	Remedy string `json:"remedy,omitempty"`
 	// Operation and Outcome are the ID and the state of an operation that ended with no command attached, which is notified too.
 	Operation string         `json:"operation,omitempty"`
 	Outcome   OperationState `json:"outcome,omitempty"`

@@ -30,14 +30,15 @@ func (a Acknowledgement) Covers(c Condition, now time.Time) bool {
 
 // HasSubject reports whether subject selects the finding. That includes the subjects of pgha 0.5.0, which named the present holder.
 func (c Condition) HasSubject(subject string) bool {
-	if subject == c.Subject || c.Code != CodeLockQueue && c.Code != CodeVacuumHeldBack {
+	hasHolder := c.Code == CodeLockQueue || c.Code == CodeVacuumHeldBack
+	if subject == c.Subject || !hasHolder {
 		return subject == c.Subject
 	}
 	switch kind, name, _ := strings.Cut(subject, " "); kind {
 	case "session", "reader":
-		return strings.Contains(c.Message, "session "+name+" ")
+		return c.Involves("session " + name)
 	case "prepared":
-		return strings.Contains(c.Message, "prepared transaction "+strconv.Quote(name))
+		return c.Involves(PreparedHolder(name))
 	case "temporary":
 		database, rest, _ := strings.Cut(name, ".pg_temp_")
 		_, table, _ := strings.Cut(rest, ".")
@@ -45,6 +46,12 @@ func (c Condition) HasSubject(subject string) bool {
 	}
 	return false
 }
+
+// SessionHolder names, in [Condition.Involved], the session that holds a lock or holds back vacuum.
+func SessionHolder(pid int) string { return "session " + strconv.Itoa(pid) }
+
+// PreparedHolder is like [SessionHolder] for the prepared transaction with the given identifier.
+func PreparedHolder(gid string) string { return "prepared " + gid }
 
 // IsFinding reports whether the condition concerns the application; see [ClassApplication].
 func (c Condition) IsFinding() bool { return c.Code.Info().Class == ClassApplication }

@@ -1,14 +1,107 @@
 package api
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
+
+	"pgha/internal/base/reasons"
+	"pgha/internal/model/cluster"
 )
 
-// Older versions send sentences without conditions. Only this file may parse such sentences.
+// Versions up to 0.6.0 put some facts only into sentences. This file translates those sentences into the fields that later versions
+// send. No other file may read pgha's own sentences, which tests/checks/deps enforces. The phrases here are those of the releases:
+// they do not follow when a message is reworded.
+//
+// During an upgrade, the older nodes look for the same phrases in this version's messages. The tests of each such message
+// therefore check that this file still understands it without the new field.
 
-// legacyPhrases classifies the sentences that doctor shows under a check of their own.
+// legacyReasons has the phrase by which each reason is recognized in the message of an error or a condition.
+var legacyReasons = []struct {
+	phrase string
+	reason reasons.Reason
+}{
+	{"the daemon on this node is stopping", reasons.DaemonStopping},
+	{"does not know the task", reasons.UnknownTask},
+	{`unknown field "dry_run"`, reasons.NoDryRun},
+	{"apt would replace files of the running primary", reasons.PrimaryInUse},
+	{"apt cannot update its lists", reasons.AptListsUnavailable},
+	{"the last copy from the primary failed", reasons.CopyFailed},
+}
+
+// LegacyReason returns the reason of a message that arrived without one, or "".
+func LegacyReason(message string) reasons.Reason {
+	for _, known := range legacyReasons {
+		if strings.Contains(message, known.phrase) {
+			return known.reason
+		}
+	}
+	return ""
+}
+
+// withLegacyReason completes an error that another daemon has sent, and returns it.
+func withLegacyReason(e *cluster.Error) *cluster.Error {
+	e.Reason = cmp.Or(e.Reason, LegacyReason(e.Message))
+	return e
+}
+
+// legacyInvolves is [Condition.Involves] for a condition without the field Involved.
+func (c Condition) legacyInvolves(name string) bool {
+	switch c.Code {
+	case CodeDiskLow:
+		return strings.Contains(c.Message, " "+name+" ")
+	case CodeReplicationSlots:
+		return strings.Contains(c.Message, name+" may run out of WAL")
+	case CodeLockQueue, CodeVacuumHeldBack:
+		if gid, isPrepared := strings.CutPrefix(name, PreparedHolder("")); isPrepared {
+			return strings.Contains(c.Message, "prepared transaction "+strconv.Quote(gid))
+		}
+		return strings.Contains(c.Message, name+" ")
+	}
+	return false
+}
+
+const (
+	// remedySeparator precedes the remedy in the text of an emergency. Without it, an older node advises [RemedyFullDisk].
+	remedySeparator = "; to do: "
+	// legacyForgedSettings is the only released emergency that has no separator and is not caused by a full disk. Its remedy follows.
+	legacyForgedSettings = "undid a change of the settings that no data node made"
+)
+
+// WithRemedy sets the remedy of an emergency. It also appends it to the text, where pgha events shows it and older nodes find it.
+func (e Event) WithRemedy(remedy string) Event {
+	e.Remedy = OneLine(remedy)
+	e.Text += remedySeparator + e.Remedy
+	return e
+}
+
+// SplitRemedy returns what happened in an emergency of any version, and what to do about it.
+func (e Event) SplitRemedy() (what, remedy string) {
+	if e.Remedy != "" {
+		return strings.TrimSuffix(e.Text, remedySeparator+e.Remedy), e.Remedy
+	}
+	if what, remedy, found := strings.Cut(e.Text, remedySeparator); found {
+		return what, remedy
+	}
+	if remedy, found := strings.CutPrefix(e.Text, legacyForgedSettings+": "); found {
+		return legacyForgedSettings, remedy
+	}
+	return e.Text, RemedyFullDisk
+}
+
+var legacyDeniedPath = regexp.MustCompile(`the user postgres is not permitted to [^']*'(/[^']*)'`)
+
+// FindDeniedPath returns the DeniedPath of a result from any version, or "".
+func (s StoreLook) FindDeniedPath() string {
+	if match := legacyDeniedPath.FindStringSubmatch(s.Problem); s.DeniedPath == "" && match != nil {
+		return match[1]
+	}
+	return s.DeniedPath
+}
+
+// legacyPhrases classifies the lines of versions that send no conditions, if doctor shows them under a check of their own.
 var legacyPhrases = []struct {
 	phrase string
 	code   Code

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -108,9 +107,8 @@ func (m *Members) Get(ctx context.Context, name, path string) (io.ReadCloser, er
 	if err = errors.Join(err, resp.Body.Close()); err != nil {
 		return nil, fmt.Errorf("read response: %w", err)
 	}
-	var e cluster.Error
-	if json.Unmarshal(data, &e) == nil && e.Message != "" {
-		return nil, &e
+	if refusal := decodeRefusal(data); refusal != nil {
+		return nil, refusal
 	}
 	if resp.StatusCode == http.StatusNotFound {
 		return nil, errors.New("the node's pgha is too old for this request: upgrade it")

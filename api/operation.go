@@ -91,7 +91,7 @@ func (l *Local) streamOperation(ctx context.Context, method, path string, in, re
 		return &OperationError{Err: ErrWentAway, Left: "check pgha status and pgha operation"}
 	}
 	if o.Error != nil {
-		return &OperationError{Err: o.Error, Left: o.Left}
+		return &OperationError{Err: withLegacyReason(o.Error), Left: o.Left}
 	}
 	if result == nil {
 		return nil

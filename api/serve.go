@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"pgha/internal/base/neterr"
+	"pgha/internal/base/reasons"
 	"pgha/internal/model/cluster"
 )
 
@@ -86,7 +87,7 @@ func Reply(w http.ResponseWriter, v any, err error) {
 	if err != nil {
 		var e *cluster.Error
 		if !errors.As(err, &e) {
-			e = &cluster.Error{Code: cluster.CodeUnavailable, Message: neterr.Advise(err)}
+			e = &cluster.Error{Code: cluster.CodeUnavailable, Message: neterr.Advise(err), Reason: reasons.Of(err)}
 		}
 		v, status = e, e.Code.HTTPStatus()
 	}

@@ -12,7 +12,6 @@ import (
 	"syscall"
 
 	"pgha/internal/base/neterr"
-	"pgha/internal/model/cluster"
 )
 
 const maxLineBytes = 4 << 20
@@ -36,9 +35,8 @@ func (l *Local) stream(
 		if err != nil {
 			return nil, localError(fmt.Errorf("read response: %w", err))
 		}
-		var e cluster.Error
-		if json.Unmarshal(data, &e) == nil && e.Message != "" {
-			return nil, &e
+		if refusal := decodeRefusal(data); refusal != nil {
+			return nil, refusal
 		}
 		return nil, fmt.Errorf("the daemon answered %s", resp.Status)
 	}

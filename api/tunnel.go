@@ -54,7 +54,7 @@ func Connect(ctx context.Context, c *http.Client, url string, in any) (io.ReadWr
 	defer func() { _ = resp.Body.Close() }()
 	var apiErr cluster.Error
 	if json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(&apiErr) == nil && apiErr.Message != "" {
-		return nil, &apiErr
+		return nil, withLegacyReason(&apiErr)
 	}
 	return nil, fmt.Errorf("%s %w %s", url, ErrAnswered, resp.Status)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
+	"pgha/internal/base/reasons"
 )
 
 // noTimeout describes the default of every --timeout.
@@ -105,7 +106,7 @@ func fetchPlan[In, Out any](ctx context.Context, op api.Op[In, Out], req In) (p 
 	}
 	o.DryRun = true
 	err = localClient().Operate(ctx, string(op), o, &p, func(string) {})
-	if err != nil && strings.Contains(err.Error(), `unknown field "dry_run"`) {
+	if errors.Is(err, reasons.NoDryRun) {
 		err = errDryRunUnsupported
 	}
 	plannedToFollow.Store(string(op), p.Running)

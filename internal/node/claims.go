@@ -123,7 +123,7 @@ func (n *Node) giveUp(id uint64, fullNode string) {
 		c.cause = cluster.Errorf(cluster.CodeUnavailable,
 			"%s was given up, because the disk of %s is nearly full: free up space before you repeat it; see pgha help full-disk",
 			c.needs, fullNode)
-		n.EmergencyEvent(api.EventFault, "%s", c.cause)
+		n.DiskEmergency(api.EventFault, "%s", c.cause)
 		c.cancel(c.cause)
 	}
 }

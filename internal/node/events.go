@@ -272,10 +272,23 @@ func (n *Node) WatchEvents(ctx context.Context, rev int64, send func([]api.Event
 	return rev, nil
 }
 
-// EmergencyEvent records that this node gave something up for disk space. Unlike other events, it is also sent as a notification.
+// Emergency records what happened on this node, and what the operator must do. Unlike other events, it is also sent as a notification.
+func (n *Node) Emergency(kind api.EventKind, what, remedy string) {
+	e := api.Event{Kind: kind, Subject: n.Config.Name, Actor: api.ActorPgha, Text: what, Emergency: true}
+	n.recordEvent(slog.LevelWarn, e.WithRemedy(remedy))
+}
+
+// DiskEmergency is like [Node.Emergency] for something that this node gave up for disk space. Only the notification shows the remedy.
+func (n *Node) DiskEmergency(kind api.EventKind, format string, args ...any) {
+	n.recordEvent(slog.LevelWarn, api.Event{
+		Kind: kind, Subject: n.Config.Name, Actor: api.ActorPgha, Text: fmt.Sprintf(format, args...),
+		Emergency: true, Remedy: api.RemedyFullDisk,
+	})
+}
+
+// EmergencyEvent is the former name of [Node.DiskEmergency].
 func (n *Node) EmergencyEvent(kind api.EventKind, format string, args ...any) {
-	n.recordEvent(slog.LevelWarn,
-		api.Event{Kind: kind, Subject: n.Config.Name, Actor: api.ActorPgha, Text: fmt.Sprintf(format, args...), Emergency: true})
+	n.DiskEmergency(kind, format, args...)
 }
 
 // UnseenOperationEvent records the end of an operation that no command has shown. It is also sent as a notification.

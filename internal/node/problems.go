@@ -11,6 +11,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/reasons"
 )
 
 // problem is the condition of a failing component.
@@ -25,8 +26,8 @@ var numberRE = regexp.MustCompile(`\b(\d[\d.]*(h|ms|m|s)?)+\b|\.tmp-\w+`)
 // Problem records the error of a component as a condition. A nil error clears it.
 func (n *Node) Problem(code api.Code, err error) { n.RecordCondition(api.Condition{Code: code}, err) }
 
-// RecordCondition is [Node.Problem] with the subject, severity and remedy of c, each optional. A subject replaces the
-// code's label and title. An event is logged when the condition begins, changes or ends.
+// RecordCondition is [Node.Problem] with the optional fields of c, such as the subject, severity and remedy. A subject replaces the
+// code's label and title. The reason is that of err. An event is logged when the condition begins, changes or ends.
 func (n *Node) RecordCondition(c api.Condition, err error) {
 	label, detail := cmp.Or(c.Subject, c.Code.Label()), ""
 	title := cmp.Or(c.Subject, c.Code.Title())
@@ -34,6 +35,7 @@ func (n *Node) RecordCondition(c api.Condition, err error) {
 		detail = err.Error() + api.Because(c.Remedy)
 		c.Node, c.Message, c.Text = n.Config.Name, title+": "+err.Error(), title+": "+detail
 		c.Severity, c.Remedy = cmp.Or(c.Severity, c.Code.Severity()), cmp.Or(c.Remedy, "pgha logs")
+		c.Reason = reasons.Of(err)
 	}
 	n.mu.Lock()
 	old := n.problems[label].detail

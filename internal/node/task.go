@@ -10,11 +10,11 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/reasons"
 	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 )
@@ -76,7 +76,7 @@ func Action(run func(context.Context) error) func(context.Context, None) (None, 
 	return func(ctx context.Context, _ None) (None, error) { return None{}, run(ctx) }
 }
 
-// RunOn runs the task on m, which may be this node.
+// RunOn runs the task on m, which may be this node. If m has no handler for it, the error is [reasons.UnknownTask].
 func (t Task[In, Out]) RunOn(ctx context.Context, n *Node, m cluster.Member, in In) (out Out, err error) {
 	if t.Timeout > 0 {
 		var cancel context.CancelFunc
@@ -120,13 +120,12 @@ type connectionError struct{ error }
 
 func (e connectionError) Unwrap() error { return e.error }
 
-// ErrDaemonStopping ends a task on a daemon that stops. Only its text reaches the caller.
-var ErrDaemonStopping = errors.New("the daemon on this node is stopping")
+// ErrDaemonStopping ends a task on a daemon that stops. A caller on another node receives only its message and its reason.
+var ErrDaemonStopping = reasons.DaemonStopping.Attach(errors.New("the daemon on this node is stopping"))
 
 // IsPeerLost reports whether a task failed because its node was lost or has stopped.
 func IsPeerLost(err error) bool {
-	return errors.Is(err, ErrUnresponsive) || errors.As(err, new(connectionError)) ||
-		err != nil && strings.Contains(err.Error(), ErrDaemonStopping.Error())
+	return errors.Is(err, ErrUnresponsive) || errors.As(err, new(connectionError)) || errors.Is(err, reasons.DaemonStopping)
 }
 
 // decideSilenceLimit returns how long the node of a task that has run for some time may be unresponsive.
@@ -215,7 +214,8 @@ func (n *Node) dispatchTask(ctx context.Context, task string, req json.RawMessag
 }
 
 func (n *Node) unknownTaskError(name string) error {
-	return cluster.Errorf(cluster.CodeBadRequest, "%s does not know the task %q: it may run an older pgha", n.Config.Name, name)
+	message := fmt.Sprintf("%s does not know the task %q: it may run an older pgha", n.Config.Name, name)
+	return &cluster.Error{Code: cluster.CodeBadRequest, Message: message, Reason: reasons.UnknownTask}
 }
 
 // Result is the outcome of a task on one node.

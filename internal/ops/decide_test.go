@@ -11,6 +11,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/stall"
+	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
 
@@ -32,7 +33,7 @@ func TestDecideState(t *testing.T) {
 		{failure, errLockLost, api.OperationInterrupted},
 		{failure, errYielded, api.OperationInterrupted},
 		{fmt.Errorf("n2 %w", node.ErrUnresponsive), nil, api.OperationInterrupted},
-		{errors.New("copy: " + node.ErrDaemonStopping.Error()), nil, api.OperationInterrupted},
+		{cluster.Errorf(cluster.CodeUnavailable, "copy: %s", node.ErrDaemonStopping), nil, api.OperationInterrupted},
 		{ErrNotReady, nil, api.OperationInterrupted},
 	} {
 		if got := decideState(c.err, c.cause); got != c.want {

@@ -12,6 +12,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/neterr"
+	"pgha/internal/base/reasons"
 	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 )
@@ -181,7 +182,8 @@ func newLastLine(result any, err, cause error) api.OperationLine {
 	case cause != nil:
 		err = fmt.Errorf("%w: %w", cause, err)
 	}
-	return api.OperationLine{Done: true, Error: &cluster.Error{Code: cluster.CodeUnavailable, Message: neterr.Advise(err)}}
+	failure := &cluster.Error{Code: cluster.CodeUnavailable, Message: neterr.Advise(err), Reason: reasons.Of(err)}
+	return api.OperationLine{Done: true, Error: failure}
 }
 
 func (e *execution) recordEnd(state api.OperationState, end api.OperationLine) {

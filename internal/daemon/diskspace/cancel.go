@@ -71,7 +71,7 @@ func (c *canceller) relieve(ctx context.Context, dir string, space diskuse.Space
 		return
 	}
 	c.notified = time.Now()
-	c.n.EmergencyEvent(api.EventFault, "%s", text)
+	c.n.DiskEmergency(api.EventFault, "%s", text)
 }
 
 // stopOwners stops as few sessions as necessary, and describes them. It omits their statements, which may contain secrets.

@@ -3,7 +3,6 @@ package notify
 import (
 	"maps"
 	"slices"
-	"strings"
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
@@ -78,12 +77,12 @@ func (s scope) includes(members []api.MemberStatus, cause, c api.Condition) bool
 	case sameNode:
 		return cause.Node == c.Node
 	case sameDisk:
-		return cause.Node == c.Node && strings.Contains(cause.Message, " "+c.Subject+" ")
+		return cause.Node == c.Node && cause.Involves(c.Subject)
 	case lockedOut:
 		return c.Subject == api.SubjectLockedOut
 	case fromVoter, fromDataNode:
 		return !slices.ContainsFunc(members, func(m api.MemberStatus) bool {
-			return m.Name == cause.Node && (m.Remote || s == fromDataNode && m.Role == cluster.RoleWitness)
+			return m.Name == cause.Node && (m.Remote || (s == fromDataNode && m.Role == cluster.RoleWitness))
 		})
 	}
 	return true

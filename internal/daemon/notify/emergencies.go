@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"pgha/api"
@@ -78,9 +77,7 @@ func (e emergency) message(s api.Status) api.Notification {
 		details := fmt.Sprintf("Requested by %s. Details: pgha operation follow %s", e.Actor, e.Operation)
 		return newMessage(s, kindOperation, severity, "OPERATION: "+e.Text, details, e.Text)
 	}
-	line, remedy, hasRemedy := strings.Cut(e.Node+": "+e.Text, "; to do: ")
-	if !hasRemedy {
-		remedy = "see pgha help full-disk"
-	}
+	what, remedy := e.SplitRemedy()
+	line := e.Node + ": " + what
 	return newMessage(s, kindEmergency, api.SeverityWarning, "EMERGENCY: "+line, line, "To do: "+remedy)
 }

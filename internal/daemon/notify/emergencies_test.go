@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -36,5 +37,18 @@ func TestFutureRecordsSilenceNothing(t *testing.T) {
 	got, _ = simulate(week, during(0, time.Second, func(w *world) { w.sent = history{keySummary: {At: future}} }))
 	if got != "Weekly@144h0m0s" {
 		t.Errorf("sent %q", got)
+	}
+}
+
+func TestEmergencyAdvisesItsOwnRemedy(t *testing.T) {
+	const forged, checkWitness = "undid a change of the settings that no data node made", "check the witness"
+	for name, e := range map[string]api.Event{
+		"this version":  api.Event{Node: "n1", Text: forged}.WithRemedy(checkWitness),
+		"version 0.6.0": {Node: "n1", Text: forged + ": " + checkWitness},
+	} {
+		text := emergency{Event: e}.message(api.Status{}).Text
+		if !strings.Contains(text, "To do: "+checkWitness) || strings.Contains(text, "full-disk") {
+			t.Errorf("%s: the notification of forged settings says %q", name, text)
+		}
 	}
 }

@@ -45,7 +45,8 @@ func crashJob(n *node.Node, watcher *postgres.Watcher) schedule.Job {
 		})
 		history.advance(time.Now(), readOOMKills())
 		for _, c := range crashes {
-			n.EmergencyEvent(api.EventFault, "%s; to do: %s", history.add(c), history.remedy())
+			what := history.add(c)
+			n.Emergency(api.EventFault, what, history.remedy())
 		}
 		n.SetFindings(api.CodePostgresCrashes, history.findings(watcher.Latest().PID))
 		return err

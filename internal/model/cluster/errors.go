@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+
+	"pgha/internal/base/reasons"
 )
 
 // Code identifies the reason for a refusal. Codes are part of the join protocol, so their meaning must never change.
@@ -47,6 +49,8 @@ const (
 type Error struct {
 	Code    Code   `json:"code"`
 	Message string `json:"message"`
+	// Reason is set for the few failures that callers must tell from others with the same code. Test it with [errors.Is].
+	Reason reasons.Reason `json:"reason,omitempty"`
 	// cause is only logged locally, never sent.
 	cause error
 }
@@ -59,8 +63,13 @@ func (e *Error) Error() string {
 	return e.Message
 }
 
-// Unwrap returns the underlying error, if any.
-func (e *Error) Unwrap() error { return e.cause }
+// Unwrap returns the reason and the underlying error, if any.
+func (e *Error) Unwrap() error {
+	if e.Reason == "" {
+		return e.cause
+	}
+	return errors.Join(e.Reason, e.cause)
+}
 
 // Is makes errors.Is(err, ErrConflict) compare codes.
 func (e *Error) Is(target error) bool {
@@ -81,10 +90,16 @@ var (
 )
 
 func newError(c Code, format string, args ...any) *Error {
-	return &Error{Code: c, Message: fmt.Sprintf(format, args...)}
+	e := &Error{Code: c, Message: fmt.Sprintf(format, args...)}
+	for _, arg := range args {
+		if quoted, isError := arg.(error); isError && e.Reason == "" {
+			e.Reason = reasons.Of(quoted)
+		}
+	}
+	return e
 }
 
-// Errorf returns an [*Error] with the given code and a formatted message.
+// Errorf returns an [*Error] with the given code and a formatted message. An error among args passes on its reason.
 func Errorf(c Code, format string, args ...any) error { return newError(c, format, args...) }
 
 // withCause attaches a cause that may appear only in the local log.

@@ -108,7 +108,7 @@ func (m *Manager) sign(ctx context.Context, w node.World, imported map[string]st
 		return nil // the other write starts a new pass
 	}
 	if err == nil && w.SettingsRejected {
-		m.EmergencyEvent(api.EventConfig, "undid a change of the settings that no data node made: %s", checkWitness)
+		m.Emergency(api.EventConfig, "undid a change of the settings that no data node made", checkWitness)
 	}
 	return err
 }
