@@ -4,19 +4,21 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/wal"
 )
 
 // controlVersions are the values of PG_CONTROL_VERSION whose layout pgha knows: those of PostgreSQL 13 to 16, of 17, and of 18.
 var controlVersions = []uint32{1300, 1700, 1800}
 
-// CheckControlVersion returns an error unless pgha knows the layout of this version of pg_control.
-func CheckControlVersion(version uint32) error {
+// checkControlVersion returns an error unless pgha knows the layout of this version of pg_control.
+func checkControlVersion(version uint32) error {
 	if !slices.Contains(controlVersions, version) {
 		return fmt.Errorf("pg_control has the unknown version %d: the file is damaged, or its PostgreSQL needs a newer pgha", version)
 	}
@@ -26,7 +28,7 @@ func CheckControlVersion(version uint32) error {
 // recoveryPoints are the WAL positions that recovery must pass.
 type recoveryPoints struct {
 	redo, checkpoint, consistent           uint64
-	checkpointTimeline, consistentTimeline int
+	checkpointTimeline, consistentTimeline uint32
 	// backupStart is set if the data becomes consistent only at the end record of the base backup that began there.
 	backupStart uint64
 	segmentSize uint64
@@ -35,18 +37,18 @@ type recoveryPoints struct {
 }
 
 // timeline returns the newest timeline that the data is known to have reached.
-func (p recoveryPoints) timeline() int { return max(p.checkpointTimeline, p.consistentTimeline) }
+func (p recoveryPoints) timeline() uint32 { return max(p.checkpointTimeline, p.consistentTimeline) }
 
 // canFollow reports whether the data has no changes that a history lacks.
-func (p recoveryPoints) canFollow(h timelineHistory) bool {
-	return h.includes(p.timeline(), max(p.checkpoint+1, p.consistent))
+func (p recoveryPoints) canFollow(h wal.History) bool {
+	return h.Includes(p.timeline(), max(p.checkpoint+1, p.consistent))
 }
 
 // readRecoveryPoints reads pg_control and any backup_label.
 func readRecoveryPoints(dir string) (recoveryPoints, error) {
 	// A starting server updates pg_control before it removes the label, so the label is read first.
 	label, labelErr := fsx.ReadFile(filepath.Join(dir, "backup_label"))
-	control, err := fsx.ReadFile(filepath.Join(dir, "global", "pg_control"))
+	control, err := fsx.ReadFile(controlPath(dir))
 	if err != nil {
 		return recoveryPoints{}, fmt.Errorf("read pg_control: %w", err)
 	}
@@ -62,7 +64,9 @@ func readRecoveryPoints(dir string) (recoveryPoints, error) {
 
 // Offsets in PostgreSQL's ControlFileData.
 const (
+	systemIDAt           = 0
 	versionAt            = 8
+	catalogVersionAt     = 12
 	stateAt              = 16
 	checkpointAt         = 32
 	redoAt               = 40
@@ -75,23 +79,58 @@ const (
 	segmentSizeAt        = 228
 )
 
-// inArchiveRecovery is DB_IN_ARCHIVE_RECOVERY, a value of the state.
-const inArchiveRecovery = 5
+// Values of the state, from PostgreSQL's DBState.
+const (
+	shutDown           = 1
+	shutDownInRecovery = 2
+	inArchiveRecovery  = 5
+)
+
+func controlPath(dir string) string { return filepath.Join(dir, "global", "pg_control") }
+
+// ControlHeader is the start of pg_control, which has the same layout in every release of PostgreSQL.
+type ControlHeader struct {
+	SystemID uint64
+	// CleanShutdown means that PostgreSQL has shut down, as a primary or as a standby, and needs no crash recovery.
+	CleanShutdown bool
+}
+
+// ReadControlHeader also reads the pg_control of a release that pgha does not know. ok is false if the file is missing or unreadable,
+// or if its version numbers cannot be those of any release.
+func ReadControlHeader(dir string) (header ControlHeader, ok bool) {
+	file, err := fsx.Open(controlPath(dir))
+	if err != nil {
+		return ControlHeader{}, false
+	}
+	defer func() { _ = file.Close() }() // it was only read
+	var b [stateAt + 4]byte
+	if _, err := io.ReadFull(file, b[:]); err != nil {
+		return ControlHeader{}, false
+	}
+	order := binary.NativeEndian
+	version, catalogVersion, state := order.Uint32(b[versionAt:]), order.Uint32(b[catalogVersionAt:]), order.Uint32(b[stateAt:])
+	isVersion := version >= 900 && version <= 9999                                 // such as 1300
+	isCatalogVersion := catalogVersion >= 200000000 && catalogVersion <= 299999999 // a date and a digit, such as 202209061
+	if !isVersion || !isCatalogVersion {
+		return ControlHeader{}, false
+	}
+	return ControlHeader{SystemID: order.Uint64(b[systemIDAt:]), CleanShutdown: state == shutDown || state == shutDownInRecovery}, true
+}
 
 func parseControl(b []byte) (recoveryPoints, error) {
 	if len(b) < segmentSizeAt+4 {
 		return recoveryPoints{}, errors.New("pg_control is truncated")
 	}
 	order := binary.NativeEndian
-	if err := CheckControlVersion(order.Uint32(b[versionAt:])); err != nil {
+	if err := checkControlVersion(order.Uint32(b[versionAt:])); err != nil {
 		return recoveryPoints{}, err
 	}
 	points := recoveryPoints{
 		redo:               order.Uint64(b[redoAt:]),
 		checkpoint:         order.Uint64(b[checkpointAt:]),
 		consistent:         order.Uint64(b[consistentAt:]),
-		checkpointTimeline: int(order.Uint32(b[checkpointTimelineAt:])),
-		consistentTimeline: int(order.Uint32(b[consistentTimelineAt:])),
+		checkpointTimeline: order.Uint32(b[checkpointTimelineAt:]),
+		consistentTimeline: order.Uint32(b[consistentTimelineAt:]),
 		segmentSize:        uint64(order.Uint32(b[segmentSizeAt:])),
 		isInRecovery:       order.Uint32(b[stateAt:]) == inArchiveRecovery,
 	}
@@ -108,8 +147,9 @@ func (p recoveryPoints) withLabel(label string) (recoveryPoints, error) {
 		value, _, _ := strings.Cut(rest, "\n")
 		return value
 	}
-	redo, redoErr := ParseLSN(field("START WAL LOCATION"))
-	checkpoint, checkpointErr := ParseLSN(field("CHECKPOINT LOCATION"))
+	start, _, _ := strings.Cut(field("START WAL LOCATION"), " ") // the name of the segment follows
+	redo, redoErr := wal.ParseLSN(start)
+	checkpoint, checkpointErr := wal.ParseLSN(field("CHECKPOINT LOCATION"))
 	if redoErr != nil || checkpointErr != nil || checkpoint == 0 {
 		return p, errors.New("backup_label is damaged")
 	}

@@ -2,19 +2,14 @@ package pgdata
 
 import (
 	"fmt"
-	"maps"
 	"math"
 	"os"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"time"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/wal"
 )
-
-// TimelinePlaceholder is the content of a history file that only reserves its timeline ID.
-const TimelinePlaceholder = "# the number of this timeline is taken\n"
 
 // WALPageSize is PostgreSQL's wal_block_size.
 const WALPageSize = 8192
@@ -40,7 +35,7 @@ func checkRecoverable(dir string, points recoveryPoints, deadline time.Time) err
 	}
 	if !points.canFollow(history) {
 		return fmt.Errorf("the data has diverged from timeline %d, which PostgreSQL follows as long as pg_wal/%s exists",
-			history.newest(), historyName(history.newest()))
+			history.Newest(), wal.HistoryName(history.Newest()))
 	}
 	r := &walReader{dir: dir, history: history, segmentSize: points.segmentSize, deadline: deadline}
 	defer r.close()
@@ -49,7 +44,7 @@ func checkRecoverable(dir string, points recoveryPoints, deadline time.Time) err
 	}
 	consistent := max(points.checkpoint, points.consistent)
 	if err := r.readRange(points.redo, consistent); err != nil {
-		return fmt.Errorf("pg_wal ends before %s, where the data becomes consistent: %w", formatLSN(consistent), err)
+		return fmt.Errorf("pg_wal ends before %s, where the data becomes consistent: %w", wal.FormatLSN(consistent), err)
 	}
 	if points.backupStart != 0 {
 		if err := r.findBackupEnd(points.redo, points.backupStart); err != nil {
@@ -62,22 +57,22 @@ func checkRecoverable(dir string, points recoveryPoints, deadline time.Time) err
 // WALReaches reports whether recovery of a data directory gets to a position: it is in the directory's timeline history, and the WAL
 // has no gap between the redo position and it. PostgreSQL need not run. It reads every record, however long that takes.
 func WALReaches(dir string, timeline int, lsn uint64) bool {
-	return checkReaches(dir, timeline, lsn, time.Now().Add(math.MaxInt64)) == nil
+	return checkReaches(dir, uint32(timeline), lsn, time.Now().Add(math.MaxInt64)) == nil
 }
 
 // SegmentsReach is a quick [WALReaches] for periodic reports. It finds missing and truncated segments, but reads only the last two.
 func SegmentsReach(dir string, timeline int, lsn uint64) bool {
-	return checkReaches(dir, timeline, lsn, time.Time{}) == nil
+	return checkReaches(dir, uint32(timeline), lsn, time.Time{}) == nil
 }
 
-func checkReaches(dir string, timeline int, lsn uint64, deadline time.Time) error {
+func checkReaches(dir string, timeline uint32, lsn uint64, deadline time.Time) error {
 	return withRecoveryPoints(dir, func(points recoveryPoints) error {
 		history, err := readFollowedHistory(dir, points)
 		if err != nil {
 			return err
 		}
-		if !history.includes(timeline, lsn) {
-			return fmt.Errorf("%s of timeline %d is not in the history of timeline %d", formatLSN(lsn), timeline, history.newest())
+		if !history.Includes(timeline, lsn) {
+			return fmt.Errorf("%s of timeline %d is not in the history of timeline %d", wal.FormatLSN(lsn), timeline, history.Newest())
 		}
 		r := &walReader{dir: dir, history: history, segmentSize: points.segmentSize, deadline: deadline}
 		defer r.close()
@@ -107,46 +102,37 @@ func withRecoveryPoints(dir string, check func(recoveryPoints) error) error {
 	return failure
 }
 
-func formatLSN(lsn uint64) string { return fmt.Sprintf("%X/%X", lsn>>32, uint32(lsn)) }
-
-// ParseLSN reads the position at the start of a text.
-func ParseLSN(text string) (uint64, error) {
-	var high, low uint32
-	if _, err := fmt.Sscanf(text, "%X/%X", &high, &low); err != nil {
-		return 0, fmt.Errorf("%q is not a WAL position", text)
-	}
-	return uint64(high)<<32 | uint64(low), nil
-}
-
 // NewestTimeline returns the highest timeline with a WAL segment in a data directory, or 0.
-func NewestTimeline(dir string) (newest int) {
-	for _, timeline := range segments(dir) {
-		newest = max(newest, timeline)
+func NewestTimeline(dir string) int {
+	segments := listSegments(dir)
+	if len(segments) == 0 {
+		return 0
 	}
-	return newest
+	return int(segments[len(segments)-1].Timeline)
 }
 
 // OpenNewestSegments opens up to limit WAL segments with the highest names, which are the recycled ones. It skips unreadable files.
 func OpenNewestSegments(dir string, limit int) (files []*os.File) {
-	paths := slices.Sorted(maps.Keys(segments(dir)))
-	for _, path := range paths[max(0, len(paths)-limit):] {
-		if f, err := fsx.Open(path); err == nil {
+	segments := listSegments(dir)
+	for _, segment := range segments[max(0, len(segments)-limit):] {
+		if f, err := fsx.Open(segmentPath(dir, segment)); err == nil {
 			files = append(files, f)
 		}
 	}
 	return files
 }
 
-// segments returns the timeline of each WAL segment, by path.
-func segments(dir string) map[string]int {
-	found := map[string]int{}
+// listSegments returns the WAL segments of a data directory in the order of their names: by timeline, and then by position.
+func listSegments(dir string) (segments []wal.Segment) {
 	entries, _ := os.ReadDir(filepath.Join(dir, "pg_wal")) // unreadable WAL counts as missing
 	for _, e := range entries {
-		if name := e.Name(); len(name) == 24 {
-			if timeline, err := strconv.ParseInt(name[:8], 16, 32); err == nil {
-				found[filepath.Join(dir, "pg_wal", name)] = int(timeline)
-			}
+		if segment, err := wal.ParseSegment(e.Name()); err == nil {
+			segments = append(segments, segment)
 		}
 	}
-	return found
+	return segments
+}
+
+func segmentPath(dir string, segment wal.Segment) string {
+	return filepath.Join(dir, "pg_wal", segment.String())
 }

@@ -7,6 +7,8 @@ import (
 	"math"
 	"os"
 	"slices"
+
+	"pgha/internal/base/wal"
 )
 
 // CopySearch looks in the WAL for databases that PostgreSQL has copied file by file: by CREATE DATABASE with the strategy FILE_COPY,
@@ -53,7 +55,7 @@ func (s *CopySearch) ReadAll(ctx context.Context, dir string) error {
 		case s.Position > points.checkpoint && s.Position >= points.consistent:
 			return nil
 		case s.Position == start: // otherwise the checkpoint may be newer than the last read
-			return fmt.Errorf("read the WAL at %s: %w", formatLSN(s.Position), stop)
+			return fmt.Errorf("read the WAL at %s: %w", wal.FormatLSN(s.Position), stop)
 		}
 	}
 }

@@ -34,11 +34,7 @@ func FindWALEnd(ctx context.Context, dir string) (WALEnd, error) {
 		for more := true; more && ctx.Err() == nil; more = r.readRecord() == nil {
 			end = WALEnd{LSN: r.position, SegmentSize: points.segmentSize, LastRecord: r.previous, record: r.record}
 		}
-		for _, span := range history {
-			if span.begin <= end.LastRecord {
-				end.Timeline = span.id
-			}
-		}
+		end.Timeline = int(history.TimelineAt(end.LastRecord))
 		return ctx.Err()
 	})
 	return end, err

@@ -3,7 +3,8 @@ package pgdata
 import (
 	"context"
 	"fmt"
-	"slices"
+
+	"pgha/internal/base/wal"
 )
 
 // Truncations has the least number of pages to which each relation was truncated, by [RelationKey].
@@ -52,7 +53,7 @@ func visitRecords(ctx context.Context, dir string, start, end uint64, visit func
 		err = r.readUpTo(ctx, end, func() { visit(&r.record) })
 	}
 	if r.position < end { // a flush position can lie inside a record
-		return fmt.Errorf("read the WAL since %s: %w", formatLSN(start), err)
+		return fmt.Errorf("read the WAL since %s: %w", wal.FormatLSN(start), err)
 	}
 	return nil
 }
@@ -73,42 +74,6 @@ func (r *walRecord) truncation() (key string, pages int64, ok bool) {
 	return key, int64(r.mainField(0)), r.mainField(flagsAt)&mainForkFlag != 0
 }
 
-// Timeline is the part of a timeline that belongs to a history. The newest one ends at [math.MaxUint64].
-type Timeline struct {
-	ID  int    `json:"id"`
-	End uint64 `json:"end"`
-}
-
-// ReadTimelines returns a timeline after its ancestors. The timeline 0 stands for the one that the data directory is on.
-func ReadTimelines(dir string, timeline int) (all []Timeline, err error) {
-	if timeline == 0 {
-		points, err := readRecoveryPoints(dir)
-		if err != nil {
-			return nil, err
-		}
-		timeline = points.timeline()
-	}
-	history, err := readHistory(dir, timeline)
-	for _, span := range history {
-		all = append(all, Timeline{ID: span.id, End: span.end})
-	}
-	return all, err
-}
-
-// FindFork returns the position up to which two histories have the same WAL, or 0 if they share no timeline.
-func FindFork(a, b []Timeline) (fork uint64) {
-	for i := range min(len(a), len(b)) {
-		if a[i].ID != b[i].ID {
-			break
-		}
-		fork = min(a[i].End, b[i].End)
-		if a[i].End != b[i].End { // later timelines may have equal numbers, but other WAL
-			break
-		}
-	}
-	return fork
-}
-
 // Mismatch says how a data directory's WAL differs from other WAL of the same timeline. That happens if a crash recovery ends too
 // early: the server then skips to the next segment, and writes a shutdown checkpoint over positions that it had used before.
 type Mismatch int
@@ -127,8 +92,9 @@ func FindMismatch(dir string, timeline int, lsn uint64) Mismatch {
 		return NoMismatch
 	}
 	defer r.close()
-	hasPosition := func(span timelineSpan) bool { return span.id == timeline && span.begin < lsn && lsn <= span.end }
-	if r.segmentSize == 0 || !slices.ContainsFunc(r.history, hasPosition) {
+	i := r.history.Index(uint32(timeline))
+	hasPosition := i >= 0 && r.history.Begin(i) < lsn && lsn <= r.history[i].End
+	if r.segmentSize == 0 || !hasPosition {
 		return NoMismatch
 	}
 	r.position = lsn - 1

@@ -2,7 +2,6 @@ package pgdata
 
 import (
 	"encoding/binary"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -22,24 +21,6 @@ func TestTruncationIsDecodedAfterAnyHeaders(t *testing.T) {
 		key, pages, ok := record.truncation()
 		if key != RelationKey(fields[2], fields[3]) || pages != int64(fields[0]) || ok != (fields[4]%2 == 1) {
 			t.Fatalf("%v: got %s, %d, %v", fields, key, pages, ok)
-		}
-	}
-}
-
-func TestFindFork(t *testing.T) {
-	const open = math.MaxUint64
-	for name, c := range map[string]struct {
-		a, b []Timeline
-		want uint64
-	}{
-		"a failover":             {[]Timeline{{1, open}}, []Timeline{{1, 50}, {2, open}}, 50},
-		"an abandoned promotion": {[]Timeline{{1, 40}, {2, open}}, []Timeline{{1, 50}, {3, open}}, 40},
-		"siblings":               {[]Timeline{{1, 40}, {2, open}}, []Timeline{{1, 40}, {3, open}}, 40},
-		"an equal number":        {[]Timeline{{1, 40}, {2, open}}, []Timeline{{1, 50}, {2, 90}, {3, open}}, 40},
-		"no ancestor":            {[]Timeline{{2, open}}, []Timeline{{1, 50}, {3, open}}, 0},
-	} {
-		if got, reverse := FindFork(c.a, c.b), FindFork(c.b, c.a); got != c.want || reverse != c.want {
-			t.Errorf("%s: got %d and %d", name, got, reverse)
 		}
 	}
 }

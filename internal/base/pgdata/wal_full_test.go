@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"pgha/internal/base/pgdata"
+	"pgha/internal/base/wal"
 	"pgha/tests/kit/must"
 )
 
@@ -99,7 +100,7 @@ func TestWALAcrossPromotion(t *testing.T) {
 	promoted.awaitReplay(t, shared)
 	reserve := func(t *testing.T, c server) {
 		for _, timeline := range []int{2, 3} {
-			c.write(t, fmt.Sprintf("pg_wal/%08X.history", timeline), pgdata.TimelinePlaceholder)
+			c.write(t, fmt.Sprintf("pg_wal/%08X.history", timeline), wal.HistoryPlaceholder)
 		}
 	}
 	reserve(t, promoted)

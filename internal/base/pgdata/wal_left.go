@@ -2,33 +2,31 @@ package pgdata
 
 import (
 	"encoding/binary"
-	"fmt"
-	"maps"
-	"path/filepath"
 	"slices"
 	"sort"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/wal"
 )
 
 // WALFrom returns the size of the named segment and of those that follow it on its timeline. It reads only a few headers.
-func WALFrom(dir, segment string) uint64 {
-	const timelineDigits = 8
-	paths := slices.DeleteFunc(slices.Sorted(maps.Keys(segments(dir))), func(path string) bool {
-		name := filepath.Base(path)
-		return name < segment || name[:timelineDigits] != segment[:timelineDigits]
-	})
-	used := sort.Search(len(paths), func(i int) bool { return usedSize(paths[i]) == 0 })
+func WALFrom(dir, name string) uint64 {
+	first, err := wal.ParseSegment(name)
+	if err != nil {
+		return 0
+	}
+	segments := slices.DeleteFunc(listSegments(dir), func(s wal.Segment) bool { return s.Timeline != first.Timeline || s.Compare(first) < 0 })
+	used := sort.Search(len(segments), func(i int) bool { return usedSize(dir, segments[i]) == 0 }) // recycled segments come last
 	if used == 0 {
 		return 0
 	}
-	return uint64(used) * usedSize(paths[0])
+	return uint64(used) * usedSize(dir, segments[0])
 }
 
 // usedSize returns the size of a segment, or 0 if it is unreadable or only recycled, so that its header has an older address.
-func usedSize(path string) uint64 {
-	const addressAt, sizeAt = 8, 32 // in XLogLongPageHeaderData
-	file, err := fsx.Open(path)
+func usedSize(dir string, segment wal.Segment) uint64 {
+	const sizeAt = 32 // the offset of xlp_seg_size in XLogLongPageHeaderData
+	file, err := fsx.Open(segmentPath(dir, segment))
 	if err != nil {
 		return 0
 	}
@@ -37,10 +35,8 @@ func usedSize(path string) uint64 {
 	if _, err := file.ReadAt(header[:], 0); err != nil {
 		return 0
 	}
-	var timeline, high, low uint64
-	_, err = fmt.Sscanf(filepath.Base(path), "%8X%8X%8X", &timeline, &high, &low)
 	size := uint64(binary.NativeEndian.Uint32(header[sizeAt:]))
-	if err != nil || binary.NativeEndian.Uint64(header[addressAt:]) != high<<32+low*size {
+	if binary.NativeEndian.Uint64(header[pageAddressAt:]) != segment.Start(size) {
 		return 0
 	}
 	return size

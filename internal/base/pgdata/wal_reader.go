@@ -16,6 +16,7 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/stall"
+	"pgha/internal/base/wal"
 )
 
 // The format of the WAL, with PostgreSQL's names.
@@ -24,6 +25,7 @@ const (
 	longPageHeader  = 40 // SizeOfXLogLongPHD
 	recordHeader    = 24 // SizeOfXLogRecord
 	recordAlignment = 8  // MAXIMUM_ALIGNOF
+	pageAddressAt   = 8  // the offset of xlp_pageaddr in a page's header
 	overwriteFlag   = 8  // XLP_FIRST_IS_OVERWRITE_CONTRECORD
 
 	xlogResource           = 0 // RM_XLOG_ID, which has the following kinds of record
@@ -62,7 +64,7 @@ func roundUp(n, unit uint64) uint64 { return (n + unit - 1) / unit * unit }
 // reads only one timeline.
 type walReader struct {
 	dir         string
-	history     timelineHistory
+	history     wal.History
 	segmentSize uint64
 	deadline    time.Time // see walReadTime
 	// fetch, if set, provides the segments instead of dir and history.
@@ -245,7 +247,7 @@ func (r *walReader) tryRecord() error {
 
 func (r *walReader) rejectRecord(start uint64) error {
 	r.position = start
-	return fmt.Errorf("there is no valid record at %s", formatLSN(start))
+	return fmt.Errorf("there is no valid record at %s", wal.FormatLSN(start))
 }
 
 // readPart returns as many of a record's remaining bytes as one page has.
@@ -271,7 +273,7 @@ func (r *walReader) enterPage(remaining uint64) error {
 		return errAbandoned
 	}
 	if r.continuedBytes() != remaining {
-		return fmt.Errorf("the page at %s does not continue the previous one", formatLSN(r.position))
+		return fmt.Errorf("the page at %s does not continue the previous one", wal.FormatLSN(r.position))
 	}
 	r.position += r.headerSize(r.position)
 	return nil
@@ -301,8 +303,9 @@ func (r *walReader) loadPage() error {
 		return err
 	}
 	_, err := r.file.ReadAt(r.page[:], int64(address%r.segmentSize))
-	if errors.Is(err, io.EOF) || err == nil && binary.NativeEndian.Uint64(r.page[8:]) != address {
-		return fmt.Errorf("segment %s lacks the page at %s", filepath.Base(r.file.Name()), formatLSN(address))
+	isRecycled := err == nil && binary.NativeEndian.Uint64(r.page[pageAddressAt:]) != address
+	if errors.Is(err, io.EOF) || isRecycled {
+		return fmt.Errorf("segment %s lacks the page at %s", filepath.Base(r.file.Name()), wal.FormatLSN(address))
 	}
 	return err
 }
@@ -321,14 +324,15 @@ func (r *walReader) openSegment(segment uint64) error {
 	r.late = time.Now().After(r.deadline)
 	address := segment * r.segmentSize
 	var name string
-	for _, span := range slices.Backward(r.history) {
-		if span.begin/r.segmentSize > segment || span.end <= address {
+	for i, timeline := range slices.Backward(r.history) {
+		beginsLater, endsEarlier := r.history.Begin(i)/r.segmentSize > segment, timeline.End <= address
+		if beginsLater || endsEarlier {
 			continue
 		}
-		name = fmt.Sprintf("%08X%08X%08X", span.id, address>>32, address%(1<<32)/r.segmentSize)
+		name = wal.SegmentAt(timeline.ID, segment, r.segmentSize).String()
 		file, err := fsx.Open(filepath.Join(r.dir, "pg_wal", name))
 		if !errors.Is(err, fs.ErrNotExist) {
-			r.file, r.segment, r.timelineEnd = file, segment, span.end
+			r.file, r.segment, r.timelineEnd = file, segment, timeline.End
 			return err
 		}
 	}

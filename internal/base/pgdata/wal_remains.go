@@ -3,83 +3,77 @@ package pgdata
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
-	"maps"
 	"math"
 	"os"
 	"path/filepath"
 	"slices"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/wal"
 )
 
 // The functions in this file read only pg_wal, so they work on a data directory that has lost everything else.
 
-// WALRemains is a run of WAL in a data directory. It is zero if there is none.
-type WALRemains struct {
+// WALRun is a run of WAL in a data directory. It is zero if there is none.
+type WALRun struct {
 	// Timeline and LSN are the end of the last complete record.
-	Timeline int
+	Timeline uint32
 	LSN      uint64
 	// Files are the paths of the segments, in order. The last one may be unfinished.
 	Files []string
 }
 
-// LastWAL returns the end of the newest WAL in dir, even if a gap precedes it. An error means that the end is unknown.
-func LastWAL(ctx context.Context, dir string) (WALRemains, error) {
-	path, size, err := findLastSegment(dir)
-	if err != nil || path == "" {
-		return WALRemains{}, err
+// FindLastWAL returns the end of the newest WAL in dir, even if a gap precedes it. An error means that the end is unknown.
+func FindLastWAL(ctx context.Context, dir string) (WALRun, error) {
+	segment, size, err := findLastSegment(dir)
+	if err != nil || size == 0 {
+		return WALRun{}, err
 	}
-	var timeline int
-	var high, low uint64
-	if _, err := fmt.Sscanf(filepath.Base(path), "%8X%8X%8X", &timeline, &high, &low); err != nil {
-		return WALRemains{}, fmt.Errorf("%s is no WAL file: %w", path, err)
-	}
-	start := high<<32 + low*size
-	history, err := readHistory(dir, timeline)
+	start := segment.Start(size)
+	history, err := readHistory(dir, segment.Timeline)
 	if err != nil {
-		return WALRemains{}, err
+		return WALRun{}, err
 	}
 	last, err := readRun(ctx, dir, history, start, size)
 	if last.LSN == 0 { // the file has only a part of a record
-		last = WALRemains{Timeline: timeline, LSN: start}
+		last = WALRun{Timeline: segment.Timeline, LSN: start}
 	}
 	return last, err
 }
 
-// WALAfter returns the WAL in dir that continues an archive without a gap, along the history of the timeline follow. The archive ends
+// FindWALAfter returns the WAL in dir that continues an archive without a gap, along the history of the timeline follow. The archive ends
 // with a file of a timeline at lsn. After an error, the result is the WAL that could be read.
-func WALAfter(ctx context.Context, dir string, timeline int, lsn uint64, follow int) (WALRemains, error) {
-	path, size, err := findLastSegment(dir)
-	if err != nil || path == "" {
-		return WALRemains{}, err
+func FindWALAfter(ctx context.Context, dir string, timeline uint32, lsn uint64, follow uint32) (WALRun, error) {
+	_, size, err := findLastSegment(dir)
+	if err != nil || size == 0 {
+		return WALRun{}, err
 	}
 	history, err := readHistory(dir, follow)
 	if err != nil {
-		return WALRemains{}, err
+		return WALRun{}, err
 	}
-	i := slices.IndexFunc(history, func(span timelineSpan) bool { return span.id == timeline })
+	i := history.Index(timeline)
 	if i < 0 {
-		return WALRemains{}, nil
+		return WALRun{}, nil
 	}
-	return readRun(ctx, dir, history, min(lsn, history[i].end)/size*size, size)
+	return readRun(ctx, dir, history, min(lsn, history[i].End)/size*size, size)
 }
 
-// findLastSegment returns the newest segment that was written to and its size, or "".
-func findLastSegment(dir string) (path string, size uint64, err error) {
+// findLastSegment returns the newest segment that was written to and its size. The size is 0 if there is none.
+func findLastSegment(dir string) (_ wal.Segment, size uint64, _ error) {
 	if _, err := os.ReadDir(filepath.Join(dir, "pg_wal")); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", 0, err
+		return wal.Segment{}, 0, err
 	}
-	for _, path := range slices.Backward(slices.Sorted(maps.Keys(segments(dir)))) {
-		if size := usedSize(path); size != 0 {
-			return path, size, nil
+	for _, segment := range slices.Backward(listSegments(dir)) {
+		if size := usedSize(dir, segment); size != 0 {
+			return segment, size, nil
 		}
-		if err := checkReadable(path); err != nil {
-			return "", 0, err
+		if err := checkReadable(segmentPath(dir, segment)); err != nil {
+			return wal.Segment{}, 0, err
 		}
 	}
-	return "", 0, nil
+	return wal.Segment{}, 0, nil
 }
 
 // checkReadable tells a recycled segment from one that the disk does not deliver.
@@ -101,7 +95,7 @@ func onlyReadError(err error) error {
 }
 
 // readRun verifies the records from the start of a segment on.
-func readRun(ctx context.Context, dir string, history timelineHistory, start, size uint64) (run WALRemains, _ error) {
+func readRun(ctx context.Context, dir string, history wal.History, start, size uint64) (run WALRun, _ error) {
 	r := &walReader{dir: dir, history: history, segmentSize: size, position: start}
 	defer r.close()
 	err := r.skipToSegment(start / size)
@@ -111,10 +105,8 @@ func readRun(ctx context.Context, dir string, history timelineHistory, start, si
 		}
 		err = r.readUpTo(ctx, math.MaxUint64, func() { run.LSN = r.position })
 	}
-	for _, span := range history {
-		if span.begin < run.LSN {
-			run.Timeline = span.id
-		}
+	if run.LSN > 0 {
+		run.Timeline = history.TimelineAt(run.LSN - 1) // of the last byte
 	}
 	for segment := start / size; segment*size < run.LSN && r.openSegment(segment) == nil; segment++ {
 		run.Files = append(run.Files, filepath.Join(dir, "pg_wal", filepath.Base(r.file.Name())))

@@ -11,6 +11,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/postgres"
 )
@@ -28,10 +29,11 @@ const peerHistorySQL = `SELECT pg_catalog.pg_read_binary_file('pg_wal/' || $1) W
 // restoreHistory replaces the deleted history file of the server's timeline. PostgreSQL runs without it, but pg_basebackup and pg_rewind
 // fail. The launcher derives the files of earlier timelines from this one at the next promotion.
 func (c *checker) restoreHistory(ctx context.Context, server postgres.Probe) error {
-	if server.Timeline <= 1 || server.Kind != postgres.Primary && !server.Streaming {
+	isOnClusterTimeline := server.Kind == postgres.Primary || server.Streaming
+	if server.Timeline <= 1 || !isOnClusterTimeline { // the first timeline has no history file
 		return nil
 	}
-	name := fmt.Sprintf("%08X.history", server.Timeline)
+	name := wal.HistoryName(uint32(server.Timeline))
 	path := filepath.Join(c.n.Config.Postgres.DataDir, "pg_wal", name)
 	if !isMissing(path) {
 		return nil

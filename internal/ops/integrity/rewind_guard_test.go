@@ -12,6 +12,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/pgdata"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -120,7 +121,7 @@ func TestComparisonPassesOnlyIfItFinishes(t *testing.T) {
 			must.Succeed(t, os.WriteFile(filepath.Join(n.Config.Postgres.DataDir, "backup_label"), nil, 0o600))
 		}
 		probeTask.Register(n, func(context.Context, datacheck.ProbeRequest) ([]datacheck.Contents, error) { return nil, nil })
-		timelinesTask.Register(n, func(context.Context, node.None) ([]pgdata.Timeline, error) { return []pgdata.Timeline{{ID: 7}}, nil })
+		timelinesTask.Register(n, func(context.Context, node.None) (wal.History, error) { return wal.History{{ID: 7}}, nil })
 		copiesTask.Register(n, func(context.Context, pgdata.CopySearch) (copiesResult, error) { return c.copies, c.copiesErr })
 		got := forkComparison{forkQuestion: c.question, n: n, member: cluster.Member{Name: "n1"}}.run(t.Context())
 		if (got.failure != nil) != c.fails || (got.againstRewind != "") != c.mustCopy || got.silence != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgdata"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
@@ -18,7 +19,7 @@ const forkStallLimit = 2 * time.Minute
 // The primary answers these tasks for a node that rejoins.
 var (
 	truncationsTask = node.Task[truncationsRequest, pgdata.Truncations]{Name: "find-truncations", StallLimit: forkStallLimit}
-	timelinesTask   = node.Task[node.None, []pgdata.Timeline]{Name: "list-timelines", StallLimit: forkStallLimit}
+	timelinesTask   = node.Task[node.None, wal.History]{Name: "list-timelines", StallLimit: forkStallLimit}
 	// copiesTask continues a search to the end of the WAL.
 	copiesTask = node.Task[pgdata.CopySearch, copiesResult]{Name: "find-database-copies", StallLimit: forkStallLimit}
 )
@@ -45,7 +46,7 @@ func RegisterRewindTasks(n *node.Node) {
 		}
 		return pgdata.FindTruncations(ctx, n.Config.Postgres.DataDir, req.Since, end)
 	})
-	timelinesTask.Register(n, func(context.Context, node.None) ([]pgdata.Timeline, error) {
+	timelinesTask.Register(n, func(context.Context, node.None) (wal.History, error) {
 		return pgdata.ReadTimelines(n.Config.Postgres.DataDir, 0)
 	})
 	copiesTask.Register(n, func(ctx context.Context, search pgdata.CopySearch) (copiesResult, error) {

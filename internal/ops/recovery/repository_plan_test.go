@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/wal"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
 	"pgha/internal/pg/pgbackrest"
@@ -83,7 +84,7 @@ func TestCorrectionNamesItsCause(t *testing.T) {
 func TestOverruledTimelinesAreNotReplayed(t *testing.T) {
 	v := repositoryView{later: selffence.Generation{Number: 2, At: time.Unix(10, 0)}}
 	v.end.Timeline = 1
-	v.listed.Segments = map[pgbackrest.Segment]time.Time{
+	v.listed.Segments = map[wal.Segment]time.Time{
 		{Timeline: 2}:   time.Unix(9, 0),  // a failover
 		{Timeline: 3}:   time.Unix(11, 0), // a disaster recovery
 		{Timeline: 101}: time.Unix(9, 0),  // a copy whose clock is ahead

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops/switchover"
@@ -95,7 +96,7 @@ func decideEarlierTarget(o switchover.Observation, history []patroni.HistoryEntr
 	}
 	// The archive has the last file before a failover only on the new timeline.
 	fork := history[i]
-	position := fmt.Sprintf("lsn:%X/%X@%d", fork.LSN>>32, uint32(fork.LSN), max(fork.Timeline+1, primary.Timeline))
+	position := fmt.Sprintf("lsn:%s@%d", wal.FormatLSN(fork.LSN), max(fork.Timeline+1, primary.Timeline))
 	return earlierTarget{position, "the promotion of " + primary.Name}
 }
 

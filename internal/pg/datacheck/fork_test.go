@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"pgha/internal/base/pgdata"
+	"pgha/internal/base/wal"
 	"pgha/tests/kit/must"
 )
 
@@ -102,9 +103,9 @@ func TestDivergedComparesCopiedFiles(t *testing.T) {
 	must.Succeed(t, open.Close(t.Context()))
 	p.sql(t, "BEGIN", "CREATE TABLE prepared ()", "PREPARE TRANSACTION 'late'", "COMMIT PREPARED 'late'")
 	p.sql(t, "BEGIN", "CREATE TABLE aborted ()", "ROLLBACK", "CHECKPOINT")
-	fork, err := pgdata.ParseLSN(promoted.SQL(t, "app", "SELECT pg_last_wal_replay_lsn()"))
+	fork, err := wal.ParseLSN(promoted.SQL(t, "app", "SELECT pg_last_wal_replay_lsn()"))
 	must.Succeed(t, err)
-	end, err := pgdata.ParseLSN(p.sql(t, "SELECT pg_current_wal_flush_lsn()"))
+	end, err := wal.ParseLSN(p.sql(t, "SELECT pg_current_wal_flush_lsn()"))
 	must.Succeed(t, err)
 	d := Diverged{DataDir: p.dataDir("primary"), Primary: p.copies[1], Fork: fork}
 

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/wal"
 )
 
 // PartWAL is the value of [DataDirInfo.Lacks] for data that is complete, except that it has no WAL file.
@@ -25,11 +26,11 @@ func findLackingPart(dir string, info DataDirInfo) string {
 	// A recovery recreates the directories of the databases, but not this file.
 	isDatabase := func(name string) bool { return !lacks(filepath.Join("base", name, "PG_VERSION")) }
 	isSegment := func(name string) bool {
-		if len(name) != len("000000010000000000000001") {
+		if !wal.IsSegmentName(name) {
 			return false
 		}
 		file, err := os.Stat(filepath.Join(dir, PartWAL, name))
-		return err != nil || file.Size() > 0 // a doubt is no loss
+		return err != nil || file.Size() > 0 // a file that cannot be examined may still have WAL
 	}
 	switch {
 	case info.Unfinished != "", lacks("base") && lacks("global") && lacks(PartWAL): // not a database
@@ -75,5 +76,7 @@ func hasNoEntry(dir string, matches func(name string) bool) bool {
 // StartDoesHarm reports whether Patroni would recover or rewind data that cannot serve. A standby fetches its WAL again, and Patroni
 // itself leaves data without a valid control file alone.
 func (info DataDirInfo) StartDoesHarm() bool {
-	return info.State == DataDirValid && info.Lacks != "" && !info.Running && (info.Lacks != PartWAL || !info.Standby)
+	fetchesMissingWAL := info.Lacks == PartWAL && info.Standby
+	cannotServe := info.Lacks != "" && !fetchesMissingWAL
+	return cannotServe && info.State == DataDirValid && !info.Running
 }

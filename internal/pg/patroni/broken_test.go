@@ -13,7 +13,8 @@ import (
 func newCompleteDataDir(t *testing.T) string {
 	dir := filepath.Join(t.TempDir(), "data")
 	control := binary.NativeEndian.AppendUint64(nil, 7400000000000000000)
-	for _, field := range []uint32{1700, 202406281, controlShutDown} {
+	const version, catalogVersion, shutDown = 1700, 202406281, 1
+	for _, field := range []uint32{version, catalogVersion, shutDown} {
 		control = binary.NativeEndian.AppendUint32(control, field)
 	}
 	for _, name := range []string{"PG_VERSION", "base/5/PG_VERSION", "base/5/1259", "global/pg_filenode.map", "pg_xact/0000",

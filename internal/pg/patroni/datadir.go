@@ -1,10 +1,8 @@
 package patroni
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -45,49 +43,20 @@ type DataDirInfo struct {
 	UID, GID       int // owner of the directory
 }
 
-// controlFile is the start of global/pg_control, the same in every release.
-type controlFile struct {
-	systemID uint64
-	version  uint32
-	catalog  uint32
-	state    uint32
-}
-
-// States in pg_control after a clean shutdown.
-const (
-	controlShutDown           = 1
-	controlShutDownInRecovery = 2
-)
-
-// readControl reads global/pg_control; ok reports whether the file exists and is plausible.
-func readControl(dir string) (c controlFile, ok bool) {
-	f, err := fsx.Open(filepath.Join(dir, "global", "pg_control"))
-	if err != nil {
-		return c, false
-	}
-	defer func() { _ = f.Close() }()
-	var b [20]byte
-	if _, err := io.ReadFull(f, b[:]); err != nil {
-		return c, false
-	}
-	c = controlFile{
-		systemID: binary.NativeEndian.Uint64(b[0:]),
-		version:  binary.NativeEndian.Uint32(b[8:]),
-		catalog:  binary.NativeEndian.Uint32(b[12:]),
-		state:    binary.NativeEndian.Uint32(b[16:]),
-	}
-	// Versions range from 900 to 1800 and beyond; catalog versions are dates, such as 202209061.
-	return c, validSystemID(strconv.FormatUint(c.systemID, 10)) && c.version >= 900 && c.version <= 9999 &&
-		c.catalog >= 200000000 && c.catalog <= 299999999
+// readControl returns the header of the pg_control in dir. ok is false unless the file is plausible and has a system identifier that
+// Patroni accepts.
+func readControl(dir string) (header pgdata.ControlHeader, ok bool) {
+	header, ok = pgdata.ReadControlHeader(dir)
+	return header, ok && validSystemID(strconv.FormatUint(header.SystemID, 10))
 }
 
 // SystemID returns the system identifier of the data in dir in Patroni's format, or "" if there is none.
 func SystemID(dir string) string {
-	c, ok := readControl(dir)
+	control, ok := readControl(dir)
 	if !ok {
 		return ""
 	}
-	return strconv.FormatUint(c.systemID, 10)
+	return strconv.FormatUint(control.SystemID, 10)
 }
 
 // InspectDataDir describes dir without modifying it. A missing or empty directory is DataDirEmpty, not an error.
@@ -129,10 +98,10 @@ func InspectDataDir(dir string) (DataDirInfo, error) {
 	if data, err := fsx.ReadFile(filepath.Join(dir, "PG_VERSION")); err == nil {
 		info.Major, _ = strconv.Atoi(strings.TrimSpace(string(data))) // a damaged file must not block the command that replaces it
 	}
-	if c, ok := readControl(dir); ok && info.Major > 0 {
+	if control, ok := readControl(dir); ok && info.Major > 0 {
 		info.State = DataDirValid
-		info.SystemID = strconv.FormatUint(c.systemID, 10)
-		info.CleanShutdown = c.state == controlShutDown || c.state == controlShutDownInRecovery
+		info.SystemID = strconv.FormatUint(control.SystemID, 10)
+		info.CleanShutdown = control.CleanShutdown
 	}
 	info.Unfinished = pendingOperation(dir)
 	if info.Unfinished != "" {

@@ -7,6 +7,7 @@ import (
 
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/procstat"
+	"pgha/internal/base/wal"
 )
 
 // workers are the processes that do one kind of work.
@@ -23,10 +24,7 @@ type roleCache map[int]string
 
 const otherRole = "other"
 
-var (
-	titlePattern = regexp.MustCompile(`^postgres: (?:\S+: )?(?:(checkpointer|startup|walreceiver|logger)(?:$| +(?:recovering|waiting|performing|streaming|idle|restarting)\b))?`)
-	segmentName  = regexp.MustCompile(`^[0-9A-F]{24}$`)
-)
+var titlePattern = regexp.MustCompile(`^postgres: (?:\S+: )?(?:(checkpointer|startup|walreceiver|logger)(?:$| +(?:recovering|waiting|performing|streaming|idle|restarting)\b))?`)
 
 // findWorkers also returns the replay of a running standby that does not stream, which goes on beside its restartpoints.
 func (c *roleCache) findWorkers(dataDir string, patroniPID int) (server, replay workers) {
@@ -103,7 +101,7 @@ func openSegment(pid int) string {
 	}
 	open, _ := procstat.Descriptors(pid) // it may have exited
 	for _, descriptor := range open {
-		if name := filepath.Base(descriptor.Target); segmentName.MatchString(name) {
+		if name := filepath.Base(descriptor.Target); wal.IsSegmentName(name) {
 			return name
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"pgha/internal/base/pgdata"
+	"pgha/internal/base/wal"
 )
 
 // An empty synchronous_standby_names releases commits only once the checkpointer has loaded it, which can take a whole checkpoint.
@@ -68,7 +68,7 @@ func streamFromEnd(ctx context.Context, conn *pgconn.PgConn) (uint64, error) {
 		return 0, errors.New("IDENTIFY_SYSTEM has returned no position")
 	}
 	position := string(results[0].Rows[0][positionColumn])
-	end, err := pgdata.ParseLSN(position)
+	end, err := wal.ParseLSN(position)
 	if err != nil {
 		return 0, err
 	}

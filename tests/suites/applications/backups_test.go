@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/backup"
 	"pgha/internal/ops/restore/check"
@@ -363,7 +364,7 @@ func checkArchiveComplete(t *testing.T, c *clustertest.Cluster, host string) {
 		t.Fatal(err)
 	}
 	for timeline := range archive.Forks {
-		if archive.Forks[timeline], err = pgbackrest.ParseHistory(runPgBackRest(ctx,
+		if archive.Forks[timeline], err = wal.ParseFork(runPgBackRest(ctx,
 			"repo-get", "--repo=3", fmt.Sprintf("%s/%08X.history", dir, timeline))); err != nil {
 			t.Fatal(err)
 		}
@@ -371,7 +372,7 @@ func checkArchiveComplete(t *testing.T, c *clustertest.Cluster, host string) {
 	if len(archive.Forks) == 0 {
 		t.Error("the history of the new timeline is not there")
 	}
-	if gaps := pgbackrest.FindGaps(archive, info.Backups, pgbackrest.DefaultSegmentSize); len(gaps) > 0 {
+	if gaps := pgbackrest.FindGaps(archive, info.Backups, wal.DefaultSegmentSize); len(gaps) > 0 {
 		t.Errorf("WAL is missing: %+v", gaps)
 	}
 	t.Logf("%d WAL files are in the store", len(archive.Segments))
