@@ -16,6 +16,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/health"
+	"pgha/internal/pg/patroni"
 )
 
 // metricsHandler serves scrapes. The first one creates the registry.
@@ -196,8 +197,8 @@ func (t *Telemetry) collectDiskMetrics(_ context.Context, a *metrics.Recorder) e
 		a.Set("pgha_disk_free_bytes", float64(free), disk)
 		a.Set("pgha_disk_size_bytes", float64(size), disk)
 	}
-	for _, path := range oldDataDirs(t.Config.Postgres.DataDir) {
-		a.Set("pgha_old_data", 1, path)
+	for _, old := range patroni.ListOldData(t.Config.Postgres.DataDir) {
+		a.Set("pgha_old_data", 1, string(old))
 	}
 	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -164,7 +163,7 @@ func (t *Telemetry) diskConditions() api.Conditions {
 		free, total, err := host.DiskFree(d)
 		if err == nil && api.IsDiskLow(free, total) {
 			what := "pgha doctor shows what uses the space"
-			if old := oldDataDirs(t.Config.Postgres.DataDir); len(old) > 0 && d == t.Config.Postgres.DataDir {
+			if old := deletableOldData(t.Config.Postgres.DataDir); len(old) > 0 && d == t.Config.Postgres.DataDir {
 				what = "old data directories remain; if you no longer need them: rm -r " + strings.Join(old, " ")
 			}
 			message := fmt.Sprintf("disk nearly full: %s has %s left of %s", d, config.FormatBytes(free), config.FormatBytes(total))
@@ -174,17 +173,14 @@ func (t *Telemetry) diskConditions() api.Conditions {
 	return nil
 }
 
-// oldDataDirs returns the former data directories that Patroni or pgha moved aside. Neither ever deletes them.
-func oldDataDirs(dir string) []string {
-	var out []string
-	for _, pattern := range []string{".aside-*", ".failed-*"} {
-		found, err := filepath.Glob(dir + pattern)
-		if dir == "" || err != nil {
-			continue // dir may contain glob characters; the result is only advice
+// deletableOldData returns the former data directories that a remedy may offer for deletion.
+func deletableOldData(dir string) (paths []string) {
+	for _, old := range patroni.ListOldData(dir) {
+		if !old.MayBeOnlyCopy() {
+			paths = append(paths, string(old))
 		}
-		out = append(out, found...)
 	}
-	return out
+	return paths
 }
 
 const reportCacheTTL = 1500 * time.Millisecond

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"pgha/api"
@@ -75,16 +74,11 @@ func (m *Manager) inspectDataDir() api.DataDir {
 	return found
 }
 
-// findKeptData returns the newest directory that assets/launcher/pgha_rewind.py has marked as kept, or "".
+// findKeptData returns the newest former data directory that is marked as kept, or "".
 func findKeptData(dir string) (newest string) {
-	parent, name := filepath.Split(filepath.Clean(dir))
-	entries, _ := os.ReadDir(parent) // the result is only a note
-	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), name+".aside-") {
-			continue
-		}
-		if _, err := os.Lstat(filepath.Join(parent, e.Name(), "pgha_kept")); err == nil {
-			newest = filepath.Join(parent, e.Name())
+	for _, old := range patroni.ListOldData(dir) {
+		if old.IsMarkedKept() {
+			newest = string(old)
 		}
 	}
 	return newest

@@ -36,7 +36,7 @@ func planReinit(ctx context.Context, n *node.Node, req api.ReinitRequest) (api.P
 	}
 	state := n.World().Data[from.Leader]
 	if doubt := askToReplace(from.Observation, state, req).Reason; doubt != "" {
-		p.Warning += " " + doubt + ": see pgha help kept-data first."
+		p.Warning += " See pgha help kept-data first, because " + doubt + "."
 	}
 	if state.IsDamaged() {
 		p.Warning += fmt.Sprintf(" The copy gets the damage of %s (%s), so keep the old data.", from.Leader, state.DamageText())

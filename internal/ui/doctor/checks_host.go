@@ -58,7 +58,7 @@ var hostChecks = []Check{
 		node: func(_ *Observation, f *Facts) verdict {
 			var vs []verdict
 			for _, d := range f.Disks {
-				vs = append(vs, decideDisk(d, f.Files.Aside))
+				vs = append(vs, decideDisk(d, f.Files.deletable()))
 			}
 			return combine(vs...)
 		},

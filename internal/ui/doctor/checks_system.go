@@ -219,6 +219,10 @@ var systemChecks = []Check{
 			if len(f.Files.Aside) == 0 {
 				return verdict{}
 			}
+			if len(f.Files.Kept) > 0 {
+				return note("old data may have commits that the primary lacks: "+joinTruncated(f.Files.Kept),
+					"save what you need first: pgha help kept-data").onNode()
+			}
 			return note("old data is still there: "+joinTruncated(f.Files.Aside),
 				"rm -r, unless pgha events says that it holds lost commits").onNode()
 		},

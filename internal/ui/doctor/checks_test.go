@@ -359,6 +359,9 @@ var hostCases = []checkCase{
 	{checkDisk, "full", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free = gib }, Critical, "1.0 GB left", "du -axh"},
 	{checkDisk, "full of old data", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free, n1.Files.Aside = gib, []string{"/d.aside-1"} },
 		Critical, "1.0 GB left", "rm -r /d.aside-1"},
+	{checkDisk, "full of kept data", func(_ *Observation, n1, _ *Facts) {
+		n1.Disks[0].Free, n1.Files.Aside, n1.Files.Kept = gib, []string{"/d.aside-1", "/d.aside-2"}, []string{"/d.aside-1"}
+	}, Critical, "1.0 GB left", "rm -r /d.aside-2"},
 	{checkDisk, "large, and a small part free",
 		func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free, n1.Disks[0].Size = 300*gib, 4000*gib }, OK, "", ""},
 	{"disk-failed", "read-only", func(o *Observation, _, _ *Facts) {
@@ -488,6 +491,9 @@ var systemCases = []checkCase{
 		Critical, "pgha.yml:3", "fix pgha.yml"},
 	{"hardening", "drift", func(_ *Observation, n1, _ *Facts) { n1.Drift = []string{"/etc/ssh/x has changed"} },
 		Warning, "/etc/ssh/x", "pgha harden check"},
+	{"leftovers", "kept data", func(_ *Observation, n1, _ *Facts) {
+		n1.Files.Aside, n1.Files.Kept = []string{"/d.aside-1"}, []string{"/d.aside-1"}
+	}, Note, "/d.aside-1", "pgha help kept-data"},
 	{"leftovers", "old data", func(_ *Observation, n1, _ *Facts) { n1.Files.Aside = []string{"/d.aside-1"} }, Note, "/d.aside-1", "rm -r"},
 	{"snapshots", "old", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.Started, n1.Files.Snapshot = now.Add(-1000*time.Hour), now.Add(-100*time.Hour)

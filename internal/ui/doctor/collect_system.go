@@ -26,6 +26,7 @@ import (
 	"pgha/internal/base/run"
 	"pgha/internal/host/harden"
 	"pgha/internal/model/cluster"
+	"pgha/internal/pg/patroni"
 	"pgha/systemd"
 )
 
@@ -257,16 +258,16 @@ func readFiles(_ context.Context, s *localNode) (applyFunc, error) {
 			}
 		}
 	}
-	aside := []string{filepath.Join(s.paths.Lib, "reset-*")}
-	if dir := s.cfg.Postgres.DataDir; dir != "" {
-		aside = append(aside, dir+".aside-*", dir+".failed-*")
+	resets, err := filepath.Glob(filepath.Join(s.paths.Lib, "reset-*"))
+	if err != nil {
+		return nil, err
 	}
-	for _, pattern := range aside {
-		dirs, err := filepath.Glob(pattern)
-		if err != nil {
-			return nil, err
+	out.Aside = resets
+	for _, old := range patroni.ListOldData(s.cfg.Postgres.DataDir) {
+		out.Aside = append(out.Aside, string(old))
+		if old.MayBeOnlyCopy() {
+			out.Kept = append(out.Kept, string(old))
 		}
-		out.Aside = append(out.Aside, dirs...)
 	}
 	snapshots, err := api.ListSnapshots(s.paths)
 	if err != nil {

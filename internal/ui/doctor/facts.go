@@ -186,7 +186,13 @@ type Files struct {
 	ConfigChanged bool      `json:"config_changed,omitempty"`
 	ConfigError   string    `json:"config_error,omitempty"`
 	Aside         []string  `json:"aside,omitempty"` // old data directories
+	Kept          []string  `json:"kept,omitempty"`  // those of them that may have data which the primary lacks
 	Snapshot      time.Time `json:"snapshot,omitzero"`
+}
+
+// deletable returns the old data directories that a remedy may offer for deletion.
+func (f Files) deletable() []string {
+	return slices.DeleteFunc(slices.Clone(f.Aside), func(dir string) bool { return slices.Contains(f.Kept, dir) })
 }
 
 // Postgres holds the results of the queries to the local PostgreSQL. Only the doctor of version 0.5.0 and older reads the

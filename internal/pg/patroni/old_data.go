@@ -1,0 +1,44 @@
+package patroni
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// keptMarker is the file with which assets/launcher/pgha_rewind.py marks old data that the primary may lack.
+const keptMarker = "pgha_kept"
+
+// OldData is the path of a former data directory, which Patroni or pgha has moved aside.
+type OldData string
+
+// ListOldData returns the former versions of the data directory dir, by name. It ignores errors, because the list is only advice.
+func ListOldData(dir string) (found []OldData) {
+	if dir == "" {
+		return nil
+	}
+	parent, name := filepath.Split(filepath.Clean(dir))
+	entries, _ := os.ReadDir(parent)
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), name+".aside-") || strings.HasPrefix(e.Name(), name+".failed-") {
+			found = append(found, OldData(filepath.Join(parent, e.Name())))
+		}
+	}
+	return found
+}
+
+// IsMarkedKept reports whether the data was moved aside instead of being rewound, because the primary may lack some of it.
+func (d OldData) IsMarkedKept() bool {
+	_, err := os.Lstat(filepath.Join(string(d), keptMarker))
+	return err == nil
+}
+
+// MayBeOnlyCopy reports whether no remedy may advise deleting the data. That includes a directory that has lost a part, because its
+// WAL was never compared with the primary's. A failed bootstrap or rewind is expected to leave incomplete data.
+func (d OldData) MayBeOnlyCopy() bool {
+	if strings.Contains(filepath.Base(string(d)), ".failed-") {
+		return false
+	}
+	info, err := InspectDataDir(string(d))
+	return d.IsMarkedKept() || err != nil || info.Lacks != ""
+}
