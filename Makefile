@@ -57,7 +57,7 @@ ALL_TAGS = full,extended
 
 # The number of clusters that run at once.
 LANES ?= 3
-# tests/tools/runner/tiers.go selects the tests of each tier. ONLY and EXCEPT name directories below tests.
+# tests/tools/runner/tiers.go selects the tests of each tier. ONLY and EXCEPT name directories below tests/suites.
 run_tier = bin/runner -tier $(1) -lanes $(LANES) -only '$(ONLY)' -except '$(EXCEPT)' $(GO_TEST)
 
 # The three files that are older than the Python checks are exempt.
@@ -66,7 +66,7 @@ PYTHON = $(filter-out ./assets/patroni_hook.py ./assets/patroni_launcher.py ./te
 PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/test_[^/]*$$|_test\.py$$')
 
 .DEFAULT_GOAL := help
-.PHONY: help install package release build demo unit test test-full test-clusters test-extended scenario race ubuntu newest major soak lifetime churn recovery scan bench fuzz \
+.PHONY: help install package release build demo unit test test-slow test-full test-clusters test-extended scenario race ubuntu newest major soak lifetime churn recovery scan bench fuzz \
 	azure host-events sites drill screenshot go-version system test-deps full-deps extended-deps deps \
 	check fmt-check compile-tests lint lint-python lint-workflows vulncheck clean
 
@@ -108,10 +108,13 @@ screenshot: extended-deps build ## save the web page after a real failover as do
 unit: go-version ## run go test ./... without privileges; root runs it as the user nobody
 	tests/tools/unprivileged.sh $(GO) test ./...
 
-test: test-deps build bin/runner ## run the unit, integration and core cluster tests (SYSTEM)
+test: test-deps build bin/runner ## run the unit tests, the quick integration tests and the smoke tests of a cluster (SYSTEM)
 	@$(call run_tier,test)
 
-test-full: deps build bin/runner ## run the slow tests, the race detector, booted hosts and a major upgrade (SYSTEM, ONLY, EXCEPT)
+test-slow: test-deps build bin/runner ## run the slow integration tests: Patroni, backups, restores, an upgrade from the release (SYSTEM)
+	@$(call run_tier,slow)
+
+test-full: deps build bin/runner ## run the cluster suites, the race detector, booted hosts and a major upgrade (SYSTEM, ONLY, EXCEPT)
 	@$(call run_tier,full)
 
 test-clusters: deps build bin/runner ## run only the cluster suites of make test-full (SYSTEM, ONLY, EXCEPT)

@@ -32,9 +32,9 @@ jobs:
           - extended-newest
           - extended-oldest
           - extended-postgres-14 extended-postgres-16
-          - demo test SYSTEM=bookworm
-          - demo test SYSTEM=trixie
-          - demo test SYSTEM=testing
+          - demo test test-slow SYSTEM=bookworm
+          - demo test test-slow SYSTEM=trixie
+          - demo test test-slow SYSTEM=testing
           - bench SYSTEM=trixie RUNS=3 ROWS=switchover,power-off,quiet,path,rates SYSTEMS=pgha,tuned
           - soak ROUNDS=1 SEEDS=3 SCHEDULES=500000
           - race
@@ -50,7 +50,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        targets: [test, ubuntu UBUNTU=noble, ubuntu UBUNTU=resolute]
+        targets: [test test-slow, ubuntu UBUNTU=noble, ubuntu UBUNTU=resolute]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:

@@ -9,12 +9,12 @@ permissions:
   contents: read
 
 jobs:
-  test:
+  push:
+    uses: ./.github/workflows/push.yml
+  extended:
     strategy:
       matrix:
-        targets: # those of a push, and the parts of make test-extended
-          - check test
-          - test-full SYSTEM=trixie
+        targets: # the parts of make test-extended
           - extended-scenarios
           - extended-alone extended-race-daemon extended-kernels unit
           - extended-newest
@@ -23,7 +23,7 @@ jobs:
     with:
       targets: ${{ matrix.targets }}
   release:
-    needs: test
+    needs: [push, extended]
     uses: ./.github/workflows/make.yml
     with:
       targets: release

@@ -26,7 +26,10 @@ func TestOldDataThatMayBeTheOnlyCopy(t *testing.T) {
 			deletable = append(deletable, filepath.Ext(string(old)))
 		}
 	}
-	if !slices.Equal(kept, []string{".aside-broken", ".aside-kept"}) || !slices.Equal(deletable, []string{".aside-complete", ".failed-copy"}) {
-		t.Errorf("%v are kept, and %v may be deleted", kept, deletable)
+	if !slices.Equal(kept, []string{".aside-broken", ".aside-kept"}) {
+		t.Errorf("%v are kept", kept)
+	}
+	if !slices.Equal(deletable, []string{".aside-complete", ".failed-copy"}) {
+		t.Errorf("%v may be deleted", deletable)
 	}
 }

@@ -44,7 +44,7 @@ func (s selection) detectsRaces() bool { return slices.Contains(s.tags, "race") 
 // TestEveryTestRunsOnce compares the tests in the source with the commands that make runs. A test that no target selects would
 // pass unnoticed, and one that runs twice wastes the time of CI. Only the race detector and other systems repeat a test.
 func TestEveryTestRunsOnce(t *testing.T) {
-	selections := dryRun(t, "test", "test-full", "extended-scenarios", "extended-alone", "extended-kernels")
+	selections := dryRun(t, "test", "test-slow", "test-full", "extended-scenarios", "extended-alone", "extended-kernels")
 	withoutRace := slices.DeleteFunc(slices.Clone(selections), selection.detectsRaces)
 	onDebian12 := dryRun(t, "extended-oldest")
 	for _, f := range testFunctions(t) {
@@ -89,6 +89,24 @@ func TestCISelectsEssentialTests(t *testing.T) {
 	}
 }
 
+// TestWorkflowRunsEachSuiteOnce compares the jobs of the workflow's matrix with the targets that they divide among themselves.
+func TestWorkflowRunsEachSuiteOnce(t *testing.T) {
+	workflow, err := os.ReadFile(root + "/.github/workflows/push.yml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var inMatrix []selection
+	for _, job := range regexp.MustCompile(`(?m)^ +- (.+)$`).FindAllSubmatch(workflow, -1) {
+		inMatrix = append(inMatrix, dryRun(t, string(job[1]))...)
+	}
+	undivided := dryRun(t, "test", "test-slow", "test-full")
+	for _, f := range testFunctions(t) {
+		if got, want := countSelections(inMatrix, f), countSelections(undivided, f); got != want {
+			t.Errorf("the workflow runs %s in %s %d times, want %d", f.name, f.pkg(), got, want)
+		}
+	}
+}
+
 func countSelections(selections []selection, f testFunction) (n int) {
 	for _, s := range selections {
 		if s.selects(f) {
@@ -117,15 +135,23 @@ func testFunctions(t *testing.T) (all []testFunction) {
 	return all
 }
 
-// dryRun returns the jobs that tests/tools/runner would start for the targets.
+// jobsByArguments caches the runner's output, because the runner parses all tests at each start.
+var jobsByArguments = map[string]string{}
+
+// dryRun returns the jobs that tests/tools/runner would start for the targets. The shell splits them, so they may include variables.
 func dryRun(t *testing.T, targets ...string) (all []selection) {
 	t.Helper()
-	recipes := runInRoot(t, "make", append([]string{"--dry-run", "ONLY=", "EXCEPT="}, targets...)...)
+	recipes := runInRoot(t, "sh", "-c", "make --dry-run ONLY= EXCEPT= "+strings.Join(targets, " "))
 	for line := range strings.Lines(recipes) {
-		if arguments, ok := strings.CutPrefix(line, "bin/runner "); ok {
-			for job := range strings.Lines(runInRoot(t, "sh", "-c", "go run -buildvcs=false ./tests/tools/runner -n "+arguments)) {
-				all = append(all, parseSelection(t, job))
-			}
+		arguments, ok := strings.CutPrefix(line, "bin/runner ")
+		if !ok {
+			continue
+		}
+		if jobsByArguments[arguments] == "" {
+			jobsByArguments[arguments] = runInRoot(t, "sh", "-c", "go run -buildvcs=false ./tests/tools/runner -n "+arguments)
+		}
+		for job := range strings.Lines(jobsByArguments[arguments]) {
+			all = append(all, parseSelection(t, job))
 		}
 	}
 	return all

@@ -11,7 +11,7 @@ import (
 var latestRelease = release{"8720704a", "v0.6.0-2582-g8720704a", "pgha/api.Version"}
 
 // TestReleased upgrades a cluster of the released version under writes. The released binary creates all of its state. One cluster
-// serves every assertion, because CPU time limits make test.
+// serves every assertion, because CPU time limits CI.
 func TestReleased(t *testing.T) {
 	u := newReleasedCluster(t, latestRelease, clustertest.TolerantProfile, "--floating="+floatingAddress)
 	remote := u.addRemoteNode(t, latestRelease)

@@ -13,19 +13,28 @@ import (
 	"strings"
 )
 
-// level is the lowest tier whose build tags compile a test.
+// level is the smallest set of build tags that compiles a test.
 type level string
 
 const (
-	basic    level = "test"
-	full     level = "full"
-	extended level = "extended"
+	unit        level = "unit"
+	integration level = "integration"
+	full        level = "full"
+	extended    level = "extended"
 )
 
 var (
-	levels    = []level{basic, full, extended}
-	buildTags = map[level][]string{basic: {"integration"}, full: {"full"}, extended: {"full", "extended"}}
+	levels    = []level{unit, integration, full, extended}
+	buildTags = map[level][]string{integration: {"integration"}, full: {"full"}, extended: {"full", "extended"}}
 )
+
+// makePrefix returns the beginning of the make target that installs the level's Debian packages.
+func (l level) makePrefix() string {
+	if l == unit || l == integration {
+		return "test"
+	}
+	return string(l)
+}
 
 // test is a top-level test function.
 type test struct {
@@ -83,7 +92,7 @@ func readTests(module fs.FS, file string) (catalog, error) {
 
 func levelOf(firstLine string) (level, error) {
 	if !constraint.IsGoBuild(firstLine) {
-		return basic, nil
+		return unit, nil
 	}
 	expr, err := constraint.Parse(firstLine)
 	if err != nil {
@@ -105,7 +114,7 @@ func (c catalog) at(wanted ...level) catalog {
 	return c.where(func(t test) bool { return slices.Contains(wanted, t.level) })
 }
 
-// only keeps the tests whose directory or name is listed.
+// only keeps the tests whose directory or name is listed. An entry "DIR/..." includes the directories below DIR.
 func (c catalog) only(list ...string) catalog {
 	return c.where(func(t test) bool { return t.isIn(list) })
 }
@@ -116,12 +125,17 @@ func (c catalog) except(list ...string) catalog {
 }
 
 func (t test) isIn(list []string) bool {
-	return slices.Contains(list, t.dir) || slices.Contains(list, t.name)
+	return slices.ContainsFunc(list, func(entry string) bool {
+		if parent, isTree := strings.CutSuffix(entry, "/..."); isTree {
+			return t.dir == parent || strings.HasPrefix(t.dir, parent+"/")
+		}
+		return entry == t.dir || entry == t.name
+	})
 }
 
 // highestLevel returns the level whose build tags compile all of the tests.
 func (c catalog) highestLevel() level {
-	highest := basic
+	highest := unit
 	for _, l := range levels {
 		if len(c.at(l)) > 0 {
 			highest = l
@@ -132,7 +146,12 @@ func (c catalog) highestLevel() level {
 
 // dirs returns the directories of the tests, beginning with the longest cluster suites.
 func (c catalog) dirs() []string {
-	dirs := slices.DeleteFunc(slices.Clone(clusterSuites), func(suite string) bool { return len(c.only(suite)) == 0 })
+	var dirs []string
+	for _, suite := range longestSuites {
+		if len(c.only(suitesDir+suite)) > 0 {
+			dirs = append(dirs, suitesDir+suite)
+		}
+	}
 	for _, t := range c {
 		if !slices.Contains(dirs, t.dir) {
 			dirs = append(dirs, t.dir)

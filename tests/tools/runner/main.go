@@ -42,7 +42,7 @@ func runCommandLine(ctx context.Context) error {
 	if *printLevel {
 		tests, err := findScenario(all, r.scenario)
 		if err == nil {
-			fmt.Println(tests.highestLevel())
+			fmt.Println(tests.highestLevel().makePrefix())
 		}
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 // request is the runner's command line.
 type request struct {
 	tier, scenario string
-	only, except   string // directories below tests, separated by spaces
+	only, except   string // directories below tests/suites, separated by spaces
 	lanes          int
 	command        []string
 }
@@ -53,7 +53,7 @@ func suiteDirs(groups []group, names string) ([]string, error) {
 	var known, dirs []string
 	for _, g := range groups {
 		for _, dir := range g.tests.dirs() {
-			if suite, ok := strings.CutPrefix(dir, "tests/suites/"); ok {
+			if suite, ok := strings.CutPrefix(dir, suitesDir); ok {
 				known = append(known, suite)
 			}
 		}
@@ -62,7 +62,7 @@ func suiteDirs(groups []group, names string) ([]string, error) {
 		if !slices.Contains(known, suite) {
 			return nil, fmt.Errorf("this target has no suite %q; its suites are: %s", suite, strings.Join(known, " "))
 		}
-		dirs = append(dirs, "tests/suites/"+suite)
+		dirs = append(dirs, suitesDir+suite)
 	}
 	return dirs, nil
 }
@@ -98,8 +98,10 @@ func (g group) pattern(all catalog) string {
 }
 
 func (g group) job(goTest []string, pattern string) job {
-	tags := strings.Join(buildTags[g.tests.highestLevel()], ",")
-	command := slices.Concat(goTest, []string{"-p", strconv.Itoa(g.parallel), "-tags", tags})
+	command := slices.Concat(goTest, []string{"-p", strconv.Itoa(g.parallel)})
+	if tags := buildTags[g.tests.highestLevel()]; len(tags) > 0 {
+		command = append(command, "-tags", strings.Join(tags, ","))
+	}
 	if g.race {
 		// The race detector uses the time in which the clusters wait.
 		command = slices.Concat([]string{"nice", "-n", "5", "env", "CGO_ENABLED=1"}, command, []string{"-race"})
