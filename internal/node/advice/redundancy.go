@@ -117,7 +117,9 @@ func unlessLastIntactCopy(f Facts, m api.MemberStatus, step api.NextStep) api.Ne
 	if primary := f.member(f.Primary); isDataNode(m) && primary.DataDir.State == api.DataDirBroken {
 		return leaveBrokenPrimary(primary)
 	}
-	facts := datasafety.Facts{Occasion: datasafety.Reinit, Node: m.Name, Primary: f.Primary, PrimaryData: f.member(f.Primary).Data, Discard: true}
+	facts := datasafety.Facts{
+		Occasion: datasafety.Reinit, Node: m.Name, Primary: f.Primary, PrimaryData: f.member(f.Primary).Data, Discard: true,
+	}
 	if isDataNode(m) && datasafety.Decide(facts).Action == datasafety.Stay {
 		return repairDamage(f)
 	}
