@@ -127,11 +127,12 @@ func replicationDurability(o observation) api.Promise {
 	}
 	mode := map[bool]string{false: "sync", true: "async"}[o.async]
 	hasRemoteCopy := slices.ContainsFunc(o.members, isRemoteReplica)
+	isDataExpected := !o.isNew && !o.phases().RestoreUnfinished() && !o.phases().MajorUpgradeUnfinished()
 	switch {
 	case o.leader == "" && o.isBroken(o.lastPrimary) && len(listed) == 0:
 		text := "there is no primary now, and the last commits may be only in the WAL and the backups of " + o.lastPrimary
 		return api.Promise{Mode: mode, AtRisk: true, Text: text}
-	case o.leader == "" && !o.isNew && o.restoring == nil && o.major == nil && isDataMissingEverywhere(o.members):
+	case o.leader == "" && isDataExpected && isDataMissingEverywhere(o.members):
 		return api.Promise{Mode: mode, AtRisk: true, Text: "no node that answers has the data"}
 	case o.async && o.leader != "" && replicas == 0 && hasRemoteCopy:
 		return api.Promise{Mode: "async", AtRisk: true,

@@ -18,8 +18,8 @@ func lossConditions(o observation, f advice.Facts, m api.MemberStatus) (out api.
 	case api.CodeDiskRolledBack:
 		add(api.CodeDiskRolledBack, "the disk of "+m.Name+" was reverted to a snapshot")
 	}
-	isFilled := o.isNew || o.restoring != nil || f.BlockingUpgrade != nil || f.Quorum == advice.QuorumUnknown ||
-		f.Primary != "" && !m.DataDir.Blocked
+	isFilled := o.isNew || o.phases().RestoreUnfinished() || f.BlockingUpgrade != nil || f.Quorum == advice.QuorumUnknown ||
+		(f.Primary != "" && !m.DataDir.Blocked)
 	switch {
 	case m.DataDir.State == api.DataDirUnmounted:
 		add(api.CodeDiskUnmounted, fmt.Sprintf("the data disk of %s is not mounted", m.Name))

@@ -26,15 +26,17 @@ func (o observation) facts() advice.Facts {
 	case advice.QuorumElsewhere:
 		f.Primary = o.servingPeer
 	}
-	w := node.World{Restoring: o.restoring, Major: o.major}
-	if w.RestoreHoldsClients() {
+	if o.phases().RestoreHoldsClients() {
 		f.BlockingRestore = o.restoring
 	}
-	if w.MajorUpgradeHoldsClients() {
+	if o.phases().MajorUpgradeHoldsClients() {
 		f.BlockingUpgrade = o.major
 	}
 	return f
 }
+
+// phases returns a World that answers only the questions about a restore and a major upgrade.
+func (o observation) phases() node.World { return node.World{Restoring: o.restoring, Major: o.major} }
 
 func (o observation) quorumState() advice.Quorum {
 	voters, votes := o.countVotes()
