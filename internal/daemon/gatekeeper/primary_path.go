@@ -12,6 +12,7 @@ import (
 	"pgha/internal/base/schedule"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
+	"pgha/internal/node"
 	"pgha/internal/pg/haproxy"
 )
 
@@ -78,10 +79,9 @@ func (k *Keeper) primaryPathJob() schedule.Job {
 
 // findRoutedPrimary returns the other node to which HAProxy sends writers, and which should admit them. Both results may be zero.
 func (k *Keeper) findRoutedPrimary(ctx context.Context) (cluster.Member, haproxy.ServerStat) {
-	w, s := k.n.World(), k.Status()
-	holdsClients := w.RestoreHoldsClients() || w.MajorUpgradeUnderway()
+	s := k.Status()
 	owner, err := k.n.Member(s.Owner)
-	if err != nil || s.Owner == k.n.Config.Name || s.State != gate.Open || holdsClients {
+	if err != nil || !shouldOtherNodeServe(k.n.Config.Name, s, k.n.World()) {
 		return cluster.Member{}, haproxy.ServerStat{}
 	}
 	stats, _ := k.deps.Programs.Runtime.ShowStat(ctx) // without HAProxy, /lb fails anyway
@@ -91,6 +91,11 @@ func (k *Keeper) findRoutedPrimary(ctx context.Context) (cluster.Member, haproxy
 		}
 	}
 	return cluster.Member{}, haproxy.ServerStat{}
+}
+
+// shouldOtherNodeServe reports whether a node other than self has opened the gate, and no operation holds its clients.
+func shouldOtherNodeServe(self string, s gate.Status, w node.World) bool {
+	return s.Owner != self && s.State == gate.Open && !w.ClientsHeld()
 }
 
 // probePrimary sends the large packets to the API, because PostgreSQL would log them as an error.

@@ -5,6 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"pgha/api"
+	"pgha/internal/gate"
+	"pgha/internal/node"
 	"pgha/internal/pg/haproxy"
 )
 
@@ -35,6 +38,27 @@ func TestPrimaryPath(t *testing.T) {
 		}
 		if got := path.record(fault, start.Add(time.Duration(second)*time.Second)); probed != step.probed || got != step.failingFor {
 			t.Errorf("%s: probed %t, failing for %s", step.name, probed, got)
+		}
+	}
+}
+
+func TestPathIsCheckedWhileClientsAreServed(t *testing.T) {
+	open := gate.Status{Owner: "n1", State: gate.Open}
+	for name, tc := range map[string]struct {
+		status gate.Status
+		world  node.World
+		want   bool
+	}{
+		"another node serves":                      {open, node.World{}, true},
+		"this node serves":                         {gate.Status{Owner: "n2", State: gate.Open}, node.World{}, false},
+		"a promotion runs":                         {gate.Status{Owner: "n1", State: gate.Promoting}, node.World{}, false},
+		"a restore holds the clients":              {open, node.World{Restoring: &api.Restoring{}}, false},
+		"the replicas follow the restored primary": {open, node.World{Restoring: &api.Restoring{Serves: true}}, true},
+		"an upgrade holds the clients":             {open, node.World{Major: &api.MajorUpgrade{}}, false},
+		"the replicas copy the new version":        {open, node.World{Major: &api.MajorUpgrade{Serves: true}}, true},
+	} {
+		if got := shouldOtherNodeServe("n2", tc.status, tc.world); got != tc.want {
+			t.Errorf("%s: got %t, want %t", name, got, tc.want)
 		}
 	}
 }
