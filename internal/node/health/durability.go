@@ -127,7 +127,7 @@ func replicationDurability(o observation) api.Promise {
 	}
 	mode := map[bool]string{false: "sync", true: "async"}[o.async]
 	hasRemoteCopy := slices.ContainsFunc(o.members, isRemoteReplica)
-	isDataExpected := !o.isNew && !o.phases().RestoreUnfinished() && !o.phases().MajorUpgradeUnfinished()
+	isDataExpected := !o.isNew && !o.phases().RestoreUnfinished() && !o.phases().MajorUpgradeUnderway()
 	switch {
 	case o.leader == "" && o.isBroken(o.lastPrimary) && len(listed) == 0:
 		text := "there is no primary now, and the last commits may be only in the WAL and the backups of " + o.lastPrimary

@@ -74,3 +74,23 @@ func TestDurabilityFollowsEvidence(t *testing.T) {
 		})
 	}
 }
+
+func TestMissingDataIsReportedWhileOldVersionIsKept(t *testing.T) {
+	for name, tc := range map[string]struct {
+		upgrade  *api.MajorUpgrade
+		reported bool
+	}{
+		"no upgrade":           {nil, true},
+		"pg_upgrade runs":      {&api.MajorUpgrade{}, false},
+		"the old data is kept": {&api.MajorUpgrade{Serves: true, Done: true}, true},
+	} {
+		o := healthyObservation()
+		o.leader, o.major = "", tc.upgrade
+		for i := range o.members {
+			o.members[i].DataDir.State = api.DataDirMissing
+		}
+		if got := replicationDurability(o).Text; (got == "no node that answers has the data") != tc.reported {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+}
