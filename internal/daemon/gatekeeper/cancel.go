@@ -90,7 +90,7 @@ func (s *stallTimer) observe(p postgres.Probe) time.Duration {
 
 // cancelGuard keeps cancelled commits from being acknowledged.
 type cancelGuard struct {
-	g       *Keeper
+	keeper  *Keeper
 	timer   stallTimer
 	stalled time.Duration
 	commits map[netip.AddrPort]unconfirmedCommit
@@ -104,7 +104,7 @@ type cancelGuard struct {
 }
 
 func (k *Keeper) guardCancels(ctx context.Context) {
-	guard := cancelGuard{g: k, commits: map[netip.AddrPort]unconfirmedCommit{}, changed: true}
+	guard := cancelGuard{keeper: k, commits: map[netip.AddrPort]unconfirmedCommit{}, changed: true}
 	k.deps.Watcher.Follow(ctx, func(p postgres.Probe) {
 		if err := guard.observe(ctx, p); err != nil {
 			p.Err = err.Error() // without the list of waiting sessions, no commit may count as cancelled
@@ -126,7 +126,7 @@ func (c *cancelGuard) observe(ctx context.Context, p postgres.Probe) error {
 	if p.SyncWaiting == 0 || c.stalled < stallDelay && len(c.commits) == 0 {
 		return nil
 	}
-	waits, err := c.g.deps.Watcher.CommitWaits(ctx)
+	waits, err := c.keeper.deps.Watcher.CommitWaits(ctx)
 	for _, w := range waits {
 		commit, known := c.commits[w.Client]
 		switch {
@@ -140,7 +140,7 @@ func (c *cancelGuard) observe(ctx context.Context, p postgres.Probe) error {
 	}
 	if c.stalled >= withholdRenewInterval && p.At-c.sweptAt >= withholdRenewInterval {
 		c.sweptAt = p.At
-		go c.g.terminateAbandoned(ctx, waits)
+		go c.keeper.terminateAbandoned(ctx, waits)
 	}
 	return err
 }
@@ -157,9 +157,9 @@ func (c *cancelGuard) apply(ctx context.Context, p postgres.Probe) (err error) {
 		}
 	}
 	if len(discard) > 0 {
-		if err = c.g.Kernel.Disconnect(discard); err == nil {
+		if err = c.keeper.Kernel.Disconnect(discard); err == nil {
 			maps.DeleteFunc(c.commits, func(client netip.AddrPort, _ unconfirmedCommit) bool { return discard[client] })
-			c.g.n.Log.Info("closed sessions whose commits were interrupted before the synchronous replica acknowledged them", "sessions", len(discard))
+			c.keeper.n.Log.Info("closed sessions whose commits were interrupted before the synchronous replica acknowledged them", "sessions", len(discard))
 		}
 	}
 	minLength := uint32(warningLength)
@@ -171,7 +171,7 @@ func (c *cancelGuard) apply(ctx context.Context, p postgres.Probe) (err error) {
 	if !c.changed {
 		return err
 	}
-	if err := c.g.Kernel.Withhold(ctx, slices.Collect(maps.Keys(c.commits)), minLength); err != nil {
+	if err := c.keeper.Kernel.Withhold(ctx, slices.Collect(maps.Keys(c.commits)), minLength); err != nil {
 		return err
 	}
 	c.changed, c.minLength, c.writtenAt = false, minLength, p.At

@@ -35,13 +35,13 @@ const (
 
 // standbyObservation is the input of decideStandbyLost.
 type standbyObservation struct {
-	primary     bool          // this node owns the gate, and its PostgreSQL takes writes
-	waiting     time.Duration // how long commits have waited continuously; 0 = none waits
-	connected   bool          // the standby has a replication connection
-	silent      time.Duration // how long that connection has been silent while commits waited
-	nodeAlive   bool          // its node answered a recent ping
-	failedPings int           // consecutive
-	sinceWake   time.Duration // since Patroni was last woken for this standby
+	holdsLeaseAsPrimary bool
+	waiting             time.Duration // how long commits have waited continuously; 0 = none waits
+	connected           bool          // the standby has a replication connection
+	silent              time.Duration // how long that connection has been silent while commits waited
+	nodeAlive           bool          // its node answered a recent ping
+	failedPings         int           // consecutive
+	sinceWake           time.Duration // since Patroni was last woken for this standby
 }
 
 // decideStandbyLost chooses the action for a synchronous standby that may have failed. A failed host leaves its replication
@@ -50,7 +50,7 @@ type standbyObservation struct {
 func decideStandbyLost(o standbyObservation) (standbyAction, string) {
 	round := func(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 	switch {
-	case !o.primary:
+	case !o.holdsLeaseAsPrimary:
 		return standbyNone, "this node is not the primary"
 	case o.waiting == 0:
 		return standbyNone, "no commit waits"
@@ -76,17 +76,17 @@ const syncWakeInterval = 5 * time.Second
 
 // syncWakeObservation is the input of decideSyncWake.
 type syncWakeObservation struct {
-	primary        bool // this node owns the gate, and its PostgreSQL takes writes
-	synchronous    bool
-	hasSyncStandby bool
-	candidate      string        // see syncCandidate
-	sinceWake      time.Duration // since Patroni was last woken for this reason
+	holdsLeaseAsPrimary bool
+	synchronous         bool
+	hasSyncStandby      bool
+	candidate           string        // see syncCandidate
+	sinceWake           time.Duration // since Patroni was last woken for this reason
 }
 
 // decideSyncWake decides whether to wake Patroni because a streaming replica could become the synchronous standby. Until it does,
 // losing the primary loses data, and Patroni would notice the replica only in its next loop.
 func decideSyncWake(o syncWakeObservation) (bool, string) {
-	if !o.primary || !o.synchronous || o.hasSyncStandby || o.candidate == "" || o.sinceWake < syncWakeInterval {
+	if !o.holdsLeaseAsPrimary || !o.synchronous || o.hasSyncStandby || o.candidate == "" || o.sinceWake < syncWakeInterval {
 		return false, ""
 	}
 	return true, o.candidate + " is streaming, and there is no synchronous replica yet"
@@ -98,11 +98,11 @@ const unlistedStandbyTimeout = 4 * time.Second
 
 // syncObservation is the input of decideSyncRecheck: the synchronous standbys according to Patroni and to PostgreSQL.
 type syncObservation struct {
-	primary      bool // this node owns the gate, and its PostgreSQL takes writes
-	synchronous  bool
-	listed       []string      // the standbys in the sync key, which may take over
-	standbyNames string        // the effective synchronous_standby_names
-	waiting      time.Duration // how long commits have waited continuously
+	holdsLeaseAsPrimary bool
+	synchronous         bool
+	listed              []string      // the standbys in the sync key, which may take over
+	standbyNames        string        // the effective synchronous_standby_names
+	waiting             time.Duration // how long commits have waited continuously
 }
 
 // decideSyncRecheck decides whether Patroni must choose the synchronous standbys again because its sync key and PostgreSQL
@@ -112,7 +112,7 @@ type syncObservation struct {
 // recovery, would block all commits forever. A Patroni killed while writing the settings leaves them without a standby: commits
 // then do not wait, and the node in the key would take over without them.
 func decideSyncRecheck(c syncObservation) (bool, string) {
-	if !c.primary || !c.synchronous {
+	if !c.holdsLeaseAsPrimary || !c.synchronous {
 		return false, ""
 	}
 	for _, name := range c.listed {
@@ -149,8 +149,8 @@ type standbyState struct {
 }
 
 // observe processes a probe and returns an observation for each of the given synchronous standbys.
-func (s *standbyTracker) observe(p postgres.Probe, primary bool, standbys []string) map[string]standbyObservation {
-	if !primary || p.SyncWaiting == 0 || p.NamesStandIn {
+func (s *standbyTracker) observe(p postgres.Probe, holdsLeaseAsPrimary bool, standbys []string) map[string]standbyObservation {
+	if !holdsLeaseAsPrimary || p.SyncWaiting == 0 || p.NamesStandIn {
 		s.since = 0
 	} else if s.since == 0 {
 		s.since = p.At
@@ -162,7 +162,7 @@ func (s *standbyTracker) observe(p postgres.Probe, primary bool, standbys []stri
 			state = &standbyState{}
 		}
 		byName[name] = state
-		o := standbyObservation{primary: primary, sinceWake: time.Hour}
+		o := standbyObservation{holdsLeaseAsPrimary: holdsLeaseAsPrimary, sinceWake: time.Hour}
 		for _, r := range p.Replicas {
 			if r.Name != name {
 				continue
@@ -297,13 +297,13 @@ func decideServer(o serverObservation) (bool, string) {
 
 // quorumObservation is the input of decideWithoutQuorum.
 type quorumObservation struct {
-	held         bool          // Patroni is held already
-	quorum       bool          // the gate's last transaction succeeded
-	primary      bool          // this node owns the gate, which is open, and PostgreSQL takes writes
-	agreed       bool          // all other members have agreed not to take over
-	paused       bool          // Patroni is paused, and would not demote
-	lostFor      time.Duration // since the last successful transaction
-	retryTimeout time.Duration // Patroni's retry_timeout; 0 = unknown
+	held          bool          // Patroni is held already
+	quorum        bool          // the gate's last transaction succeeded
+	servesWriters bool          // this node owns the gate, which is open, and PostgreSQL takes writes
+	agreed        bool          // all other members have agreed not to take over
+	paused        bool          // Patroni is paused, and would not demote
+	lostFor       time.Duration // since the last successful transaction
+	retryTimeout  time.Duration // Patroni's retry_timeout; 0 = unknown
 }
 
 // decideWithoutQuorum decides whether to keep Patroni stopped because etcd has no quorum. After retry_timeout, Patroni would
@@ -315,7 +315,7 @@ func decideWithoutQuorum(o quorumObservation) (bool, string) {
 		return false, "etcd has a quorum"
 	case o.held:
 		return true, "waiting for an etcd quorum"
-	case !o.primary:
+	case !o.servesWriters:
 		return false, "this node is not the primary"
 	case o.paused:
 		return false, "Patroni is paused"
@@ -360,20 +360,20 @@ type diskReplica struct {
 
 // diskObservation is the input of decideDisk.
 type diskObservation struct {
-	primary           bool // this node owns the gate, and its PostgreSQL takes writes
-	paused            bool // Patroni is paused
-	switchoverPending bool
-	free, total       uint64
-	sinceSwitchover   time.Duration // for low disk space
-	replicas          []diskReplica
-	lastingFree       uint64 // without temporary files
-	lowFor            time.Duration
+	holdsLeaseAsPrimary bool
+	paused              bool // Patroni is paused
+	switchoverPending   bool
+	free, total         uint64
+	sinceSwitchover     time.Duration // for low disk space
+	replicas            []diskReplica
+	lastingFree         uint64 // without temporary files
+	lowFor              time.Duration
 }
 
 // decideDisk returns the replica to switch over to because the local disk is filling up, or "". low reports low disk space even
 // without a candidate.
 func decideDisk(o diskObservation) (candidate string, low bool, reason string) {
-	if !o.primary || o.total == 0 || o.free >= lowDiskThreshold(o.total) {
+	if !o.holdsLeaseAsPrimary || o.total == 0 || o.free >= lowDiskThreshold(o.total) {
 		return "", false, "there is enough free space"
 	}
 	prefix := config.FormatBytes(o.free) + " are left for PostgreSQL's WAL"

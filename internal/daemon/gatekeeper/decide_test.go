@@ -13,7 +13,7 @@ const ms = time.Millisecond
 
 func TestDecideStandbyLost(t *testing.T) {
 	lost := func(change func(*standbyObservation)) standbyObservation {
-		o := standbyObservation{primary: true, waiting: time.Second, connected: true,
+		o := standbyObservation{holdsLeaseAsPrimary: true, waiting: time.Second, connected: true,
 			silent: time.Second, failedPings: maxFailedPings, sinceWake: time.Hour}
 		change(&o)
 		return o
@@ -24,7 +24,7 @@ func TestDecideStandbyLost(t *testing.T) {
 		want standbyAction
 	}{
 		{"silent, and its node too", lost(func(*standbyObservation) {}), standbyDrop},
-		{"not the primary", lost(func(o *standbyObservation) { o.primary = false }), standbyNone},
+		{"not the primary", lost(func(o *standbyObservation) { o.holdsLeaseAsPrimary = false }), standbyNone},
 		{"nobody waits", lost(func(o *standbyObservation) { o.waiting = 0 }), standbyNone},
 		{"a sign of life", lost(func(o *standbyObservation) { o.silent = 99 * ms }), standbyNone},
 		{"replica's node answers", lost(func(o *standbyObservation) { o.nodeAlive, o.failedPings = true, 0 }), standbyNone},
@@ -52,14 +52,14 @@ func TestDecideSyncWake(t *testing.T) {
 		want   bool
 	}{
 		{"a replica follows again", func(*syncWakeObservation) {}, true},
-		{"not the primary", func(o *syncWakeObservation) { o.primary = false }, false},
+		{"not the primary", func(o *syncWakeObservation) { o.holdsLeaseAsPrimary = false }, false},
 		{"asynchronous", func(o *syncWakeObservation) { o.synchronous = false }, false},
 		{"one confirms", func(o *syncWakeObservation) { o.hasSyncStandby = true }, false},
 		{"none follows", func(o *syncWakeObservation) { o.candidate = "" }, false},
 		{"Patroni makes it one", func(o *syncWakeObservation) { o.sinceWake = 2 * time.Second }, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			o := syncWakeObservation{primary: true, synchronous: true, candidate: "n2", sinceWake: syncWakeInterval}
+			o := syncWakeObservation{holdsLeaseAsPrimary: true, synchronous: true, candidate: "n2", sinceWake: syncWakeInterval}
 			tc.change(&o)
 			if got, reason := decideSyncWake(o); got != tc.want || got != (reason != "") {
 				t.Errorf("%t, %q, want %t", got, reason, tc.want)
@@ -69,7 +69,7 @@ func TestDecideSyncWake(t *testing.T) {
 }
 
 func TestDecideSyncRecheck(t *testing.T) {
-	ok := syncObservation{primary: true, synchronous: true, listed: []string{"n2"}, standbyNames: "n2", waiting: time.Minute}
+	ok := syncObservation{holdsLeaseAsPrimary: true, synchronous: true, listed: []string{"n2"}, standbyNames: "n2", waiting: time.Minute}
 	for _, tc := range []struct {
 		name   string
 		change func(*syncObservation)
@@ -81,7 +81,7 @@ func TestDecideSyncRecheck(t *testing.T) {
 		{"nobody is named, and they wait", func(c *syncObservation) { c.listed = nil }, true},
 		{"Patroni may be about to name it", func(c *syncObservation) { c.listed, c.waiting = nil, 3*time.Second }, false},
 		{"nobody is named, and none waits", func(c *syncObservation) { c.listed, c.waiting = nil, 0 }, false},
-		{"not the primary", func(c *syncObservation) { c.standbyNames, c.primary = "", false }, false},
+		{"not the primary", func(c *syncObservation) { c.standbyNames, c.holdsLeaseAsPrimary = "", false }, false},
 		{"asynchronous", func(c *syncObservation) { c.standbyNames, c.synchronous = "", false }, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -240,7 +240,7 @@ func TestDecideServer(t *testing.T) {
 
 func TestDecideWithoutQuorum(t *testing.T) {
 	lost := func(change func(*quorumObservation)) quorumObservation {
-		o := quorumObservation{primary: true, agreed: true, lostFor: 10 * time.Second, retryTimeout: 20 * time.Second}
+		o := quorumObservation{servesWriters: true, agreed: true, lostFor: 10 * time.Second, retryTimeout: 20 * time.Second}
 		change(&o)
 		return o
 	}
@@ -252,13 +252,13 @@ func TestDecideWithoutQuorum(t *testing.T) {
 		{"lost for half of what Patroni tries", lost(func(*quorumObservation) {}), true},
 		{"lost for less", lost(func(o *quorumObservation) { o.lostFor-- }), false},
 		{"a majority", lost(func(o *quorumObservation) { o.quorum, o.lostFor = true, 0 }), false},
-		{"a replica, or a gate that is shut", lost(func(o *quorumObservation) { o.primary = false }), false},
+		{"a replica, or a gate that is shut", lost(func(o *quorumObservation) { o.servesWriters = false }), false},
 		{"not everybody agrees", lost(func(o *quorumObservation) { o.agreed = false }), false},
 		{"paused", lost(func(o *quorumObservation) { o.paused = true }), false},
 		{"an unknown time", lost(func(o *quorumObservation) { o.retryTimeout = 0 }), false},
 		{"held", quorumObservation{held: true}, true},
 		{"held, and agreed no more",
-			quorumObservation{held: true, primary: true, lostFor: time.Hour, retryTimeout: 20 * time.Second}, true},
+			quorumObservation{held: true, servesWriters: true, lostFor: time.Hour, retryTimeout: 20 * time.Second}, true},
 		{"held, and a majority", quorumObservation{held: true, quorum: true}, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -273,7 +273,7 @@ func TestDecideDisk(t *testing.T) {
 	const gb = 1 << 30
 	halfEmpty := diskReplica{name: "n2", free: 50 * gb, total: 100 * gb}
 	full := func(change func(*diskObservation)) diskObservation {
-		o := diskObservation{primary: true, free: gb - 1, total: 100 * gb,
+		o := diskObservation{holdsLeaseAsPrimary: true, free: gb - 1, total: 100 * gb,
 			sinceSwitchover: minSwitchoverInterval, replicas: []diskReplica{halfEmpty}}
 		change(&o)
 		return o
@@ -288,7 +288,7 @@ func TestDecideDisk(t *testing.T) {
 		{"low, and a replica has room", full(func(*diskObservation) {}), "n2", true, "50.0 GB on n2"},
 		{"temporary files", full(func(o *diskObservation) { o.lastingFree = 9 * gb }), "", true, "being cancelled"},
 		{"they have stayed", full(func(o *diskObservation) { o.lastingFree, o.lowFor = 9*gb, cancelGrace }), "n2", true, ""},
-		{"a replica's disk", full(func(o *diskObservation) { o.primary = false }), "", false, ""},
+		{"a replica's disk", full(func(o *diskObservation) { o.holdsLeaseAsPrimary = false }), "", false, ""},
 		{"enough free space", full(func(o *diskObservation) { o.free = gb }), "", false, "enough free space"},
 		{"unknown", full(func(o *diskObservation) { o.free, o.total = 0, 0 }), "", false, ""},
 		{"paused", full(func(o *diskObservation) { o.paused = true }), "", true, "paused"},

@@ -38,7 +38,7 @@ func TestDemotionProblemClears(t *testing.T) {
 func TestDiskSwitchoverProblemClears(t *testing.T) {
 	g := newKeeper()
 	g.n.Problem(api.CodeDiskSwitchover, errors.New("no replica is in sync"))
-	r := &reactor{g: g, watcher: g.deps.Watcher, gate: g.Gate}
+	r := &reactor{keeper: g, watcher: g.deps.Watcher, gate: g.Gate}
 	if r.newDiskCheck(t.Context())(); len(g.n.Problems()) > 0 {
 		t.Errorf("there is room: %v", g.n.Problems())
 	}

@@ -30,8 +30,8 @@ const routeRetryDelay = 10 * time.Millisecond
 // router points HAProxy at the gate owner as soon as this node learns of it. HAProxy's health checks are the fallback: they reach
 // the same result slightly later, and work while the daemon is down.
 type router struct {
-	g    *Keeper
-	kick chan struct{}
+	keeper *Keeper
+	kick   chan struct{}
 
 	mu     sync.Mutex
 	target route
@@ -49,7 +49,7 @@ type route struct {
 	open  bool // its PostgreSQL takes writes
 }
 
-func (r *router) init(g *Keeper) { r.g, r.kick = g, make(chan struct{}, 1) }
+func (r *router) init(k *Keeper) { r.keeper, r.kick = k, make(chan struct{}, 1) }
 
 // setTarget updates the route from the gate's status without blocking.
 func (r *router) setTarget(s gate.Status) {
@@ -73,7 +73,7 @@ func (k *Keeper) RunRouter(ctx context.Context) error { return k.router.loop(ctx
 func (r *router) loop(ctx context.Context) error {
 	t := time.NewTimer(0)
 	defer t.Stop()
-	changes, unsubscribe := r.g.deps.Programs.HAProxy.Subscribe()
+	changes, unsubscribe := r.keeper.deps.Programs.HAProxy.Subscribe()
 	defer unsubscribe()
 	var retry <-chan time.Time
 	for {
@@ -98,7 +98,7 @@ func (r *router) loop(ctx context.Context) error {
 		if want.owner == "" || unchanged && r.disconnectAt.IsZero() && !serving {
 			continue
 		}
-		st := r.g.deps.Programs.HAProxy.Status()
+		st := r.keeper.deps.Programs.HAProxy.Status()
 		if st.State != supervisor.Running {
 			continue // applied once HAProxy runs
 		}
@@ -122,7 +122,7 @@ func (r *router) loop(ctx context.Context) error {
 			continue // a node has joined: HAProxy is about to be reloaded with it
 		}
 		if ctx.Err() == nil {
-			r.g.n.Problem(api.CodeHAProxyRouting, err)
+			r.keeper.n.Problem(api.CodeHAProxyRouting, err)
 		}
 	}
 }
@@ -138,7 +138,7 @@ func (r *router) disconnectTimer() <-chan time.Time {
 // isOwnerServing reports whether the owner's gate is open and its lease was recently renewed or extended by agreement. It then
 // accepts writes regardless of Patroni's health check.
 func (r *router) isOwnerServing() bool {
-	s := r.g.Gate.Status()
+	s := r.keeper.Gate.Status()
 	return s.State == gate.Open && isOwnerCurrent(s)
 }
 
@@ -150,22 +150,22 @@ func isOwnerCurrent(s gate.Status) bool {
 
 // apply makes HAProxy send new sessions only to the owner, once it accepts writes.
 func (r *router) apply(ctx context.Context, want route) error {
-	if err := r.g.deps.Programs.Runtime.RouteWrites(ctx, want.owner, want.open, r.nonOwners(want.owner)); err != nil {
+	if err := r.keeper.deps.Programs.Runtime.RouteWrites(ctx, want.owner, want.open, r.nonOwners(want.owner)); err != nil {
 		return err
 	}
 	if want.open && r.isOwnerServing() {
-		_ = r.g.deps.Programs.Runtime.RemoveReplica(ctx, want.owner) // the health checks are the fallback
+		_ = r.keeper.deps.Programs.Runtime.RemoveReplica(ctx, want.owner) // the health checks are the fallback
 	}
 	if want.owner != r.applied.owner || want.epoch != r.applied.epoch {
 		// Spare clients that are still connecting to the old owner: they move to the new owner when the attempt times out.
-		r.disconnectAt = time.Now().Add(r.g.deps.Programs.AttemptTimeout() * 3 / 2)
+		r.disconnectAt = time.Now().Add(r.keeper.deps.Programs.AttemptTimeout() * 3 / 2)
 	}
 	r.applied = want
 	level := slog.LevelDebug
 	if want.open {
 		level = slog.LevelInfo
 	}
-	r.g.n.Log.Log(ctx, level, "HAProxy routes writes to the holder of the write lease",
+	r.keeper.n.Log.Log(ctx, level, "HAProxy routes writes to the holder of the write lease",
 		"owner", want.owner, "epoch", want.epoch, "open", want.open)
 	return nil
 }
@@ -176,15 +176,15 @@ func (r *router) disconnectNonOwners(ctx context.Context, owner string) error {
 	defer cancel()
 	var errs []error
 	for _, name := range r.nonOwners(owner) {
-		errs = append(errs, r.g.deps.Programs.Runtime.ShutdownSessions(ctx, haproxy.BackendReadWrite, name))
+		errs = append(errs, r.keeper.deps.Programs.Runtime.ShutdownSessions(ctx, haproxy.BackendReadWrite, name))
 	}
-	return errors.Join(append(errs, r.g.reapDownNodes(ctx))...)
+	return errors.Join(append(errs, r.keeper.reapDownNodes(ctx))...)
 }
 
 // nonOwners returns all data nodes except the owner.
 func (r *router) nonOwners(owner string) []string {
 	var names []string
-	for _, m := range r.g.n.World().Members {
+	for _, m := range r.keeper.n.World().Members {
 		if m.Role == cluster.RoleData && m.Name != owner {
 			names = append(names, m.Name)
 		}

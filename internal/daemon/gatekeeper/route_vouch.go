@@ -27,8 +27,8 @@ func (v *vouching) plan(workers []int, now time.Time) (renew, resend bool) {
 // uphold keeps the health checks from changing the route to a serving owner. Its Patroni does not answer while it restarts, and the
 // previous owner's briefly still claims to be the primary.
 func (r *router) uphold(ctx context.Context, owner string) error {
-	proxy, now := r.g.deps.Programs.Runtime, time.Now()
-	renew, resend := r.vouching.plan(r.g.deps.Programs.HAProxyWorkers(), now)
+	proxy, now := r.keeper.deps.Programs.Runtime, time.Now()
+	renew, resend := r.vouching.plan(r.keeper.deps.Programs.HAProxyWorkers(), now)
 	if !renew {
 		return nil
 	}
@@ -48,7 +48,7 @@ func (r *router) uphold(ctx context.Context, owner string) error {
 // stopVouching leaves the health checks to Patroni.
 func (r *router) stopVouching(ctx context.Context) {
 	if !r.vouching.renewedAt.IsZero() {
-		_ = r.g.deps.Programs.Runtime.StopVouching(ctx) // the entries also expire
+		_ = r.keeper.deps.Programs.Runtime.StopVouching(ctx) // the entries also expire
 	}
 	r.vouching = vouching{}
 }

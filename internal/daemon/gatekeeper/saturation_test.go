@@ -7,13 +7,13 @@ func TestDecideOverload(t *testing.T) {
 		o    loadObservation
 		want overloadAction
 	}{
-		"Patroni fails on an idle primary": {loadObservation{serving: true}, overloadNone},
-		"Patroni copes with the load":      {loadObservation{runnable: 60, serving: true, patroniUp: true}, overloadNone},
-		"Patroni is slow":                  {loadObservation{runnable: 25, serving: true}, overloadRenew},
-		"Patroni starves":                  {loadObservation{runnable: 200, serving: true}, overloadHold},
-		"the load falls a little":          {loadObservation{runnable: 25, serving: true, held: true}, overloadHold},
-		"the load falls by half":           {loadObservation{runnable: 15, serving: true, held: true}, overloadRenew},
-		"the load has ended":               {loadObservation{serving: true, held: true}, overloadNone},
+		"Patroni fails on an idle primary": {loadObservation{admitsWriters: true}, overloadNone},
+		"Patroni copes with the load":      {loadObservation{runnable: 60, admitsWriters: true, patroniUp: true}, overloadNone},
+		"Patroni is slow":                  {loadObservation{runnable: 25, admitsWriters: true}, overloadRenew},
+		"Patroni starves":                  {loadObservation{runnable: 200, admitsWriters: true}, overloadHold},
+		"the load falls a little":          {loadObservation{runnable: 25, admitsWriters: true, held: true}, overloadHold},
+		"the load falls by half":           {loadObservation{runnable: 15, admitsWriters: true, held: true}, overloadRenew},
+		"the load has ended":               {loadObservation{admitsWriters: true, held: true}, overloadNone},
 		"another node has taken over":      {loadObservation{runnable: 200, held: true}, overloadNone},
 		"a busy replica":                   {loadObservation{runnable: 200}, overloadNone},
 		"a busy replica must take over":    {loadObservation{runnable: 200, primaryLost: true}, overloadTerminateReaders},

@@ -30,12 +30,12 @@ const (
 
 // shutdownObservation is the input of decideStalledShutdown.
 type shutdownObservation struct {
-	leader       bool // this node holds the leader key
-	paused       bool
-	downExpected bool // an operation with its own timeout stops PostgreSQL, and may need a clean shutdown
-	synchronous  bool
-	standbys     []string // in the sync key
-	target       string   // of the switchover, if any
+	holdsLeaderKey bool
+	paused         bool
+	downExpected   bool // an operation with its own timeout stops PostgreSQL, and may need a clean shutdown
+	synchronous    bool
+	standbys       []string // in the sync key
+	target         string   // of the switchover, if any
 }
 
 // decideStalledShutdown chooses how to end a shutdown that makes no progress. Only a complete shutdown sends all WAL to the
@@ -45,7 +45,7 @@ func decideStalledShutdown(o shutdownObservation) shutdownAction {
 	switch {
 	case o.paused || o.downExpected:
 		return shutdownWait
-	case !o.leader || successorHasCommits:
+	case !o.holdsLeaderKey || successorHasCommits:
 		return shutdownKill
 	}
 	return shutdownRestart
@@ -81,13 +81,13 @@ func (r *reactor) newShutdownCheck(ctx context.Context) func() {
 		sampledAt = now
 		if err := sample(); err != nil && !warned {
 			warned = true
-			r.g.n.Log.Warn("cannot supervise the shutdown of PostgreSQL", "err", err)
+			r.keeper.n.Log.Warn("cannot supervise the shutdown of PostgreSQL", "err", err)
 		}
 	}
 }
 
 func (r *reactor) endStalledShutdown(ctx context.Context, server postmaster) error {
-	n := r.g.n
+	n := r.keeper.n
 	l, err := n.Leadership(ctx)
 	if err != nil {
 		return err
@@ -97,7 +97,7 @@ func (r *reactor) endStalledShutdown(ctx context.Context, server postmaster) err
 	}
 	v := l.View
 	action := decideStalledShutdown(shutdownObservation{
-		leader: n.HoldsLeaderKey(v), paused: v.Paused, downExpected: r.g.deps.Holds.IsDownExpected(),
+		holdsLeaderKey: n.HoldsLeaderKey(v), paused: v.Paused, downExpected: r.keeper.deps.Holds.IsDownExpected(),
 		synchronous: v.Synchronous(), standbys: v.Sync.Standbys, target: v.Request.Member,
 	})
 	const event = "killing PostgreSQL, whose shutdown makes no progress"
@@ -112,7 +112,7 @@ func (r *reactor) endStalledShutdown(ctx context.Context, server postmaster) err
 			return err
 		}
 		n.Event(api.EventFault, n.Config.Name, api.ActorPgha, event+"; it restarts as the primary, because the replicas may lack commits")
-		done := r.g.deps.Holds.BeginRestart() // keeps the write lease on this node
+		done := r.keeper.deps.Holds.BeginRestart() // keeps the write lease on this node
 		defer done()
 		err = r.killPatroniAndPostgres(killCtx)
 		answersAsPrimary := func() bool { return r.watcher.Latest().Kind == postgres.Primary }
@@ -139,11 +139,11 @@ func cancelDueSwitchover(ctx context.Context, n *node.Node, v patroni.ClusterVie
 // killPatroniAndPostgres kills Patroni first, because it would release the leader key when PostgreSQL exits. The next Patroni
 // finds a crashed primary.
 func (r *reactor) killPatroniAndPostgres(ctx context.Context) error {
-	defer r.g.n.Wake()
-	release := r.g.deps.Holds.HoldPatroni(false, func() string { return "waiting for PostgreSQL to exit" })
+	defer r.keeper.n.Wake()
+	release := r.keeper.deps.Holds.HoldPatroni(false, func() string { return "waiting for PostgreSQL to exit" })
 	defer release()
-	if err := r.g.deps.Programs.Patroni.StopBy(ctx, syscall.SIGKILL); err != nil {
+	if err := r.keeper.deps.Programs.Patroni.StopBy(ctx, syscall.SIGKILL); err != nil {
 		return err
 	}
-	return postgres.Kill(ctx, r.g.n.Config.Postgres.DataDir)
+	return postgres.Kill(ctx, r.keeper.n.Config.Postgres.DataDir)
 }

@@ -20,11 +20,11 @@ func TestDecideStalledShutdown(t *testing.T) {
 		{"the target is not in sync", func(o *shutdownObservation) { o.target = "n3" }, shutdownRestart},
 		{"no replica is in sync", func(o *shutdownObservation) { o.target, o.standbys = "", nil }, shutdownRestart},
 		{"asynchronous, with an old sync key", func(o *shutdownObservation) { o.synchronous = false }, shutdownRestart},
-		{"an asynchronous replica", func(o *shutdownObservation) { o.leader, o.synchronous = false, false }, shutdownKill},
+		{"an asynchronous replica", func(o *shutdownObservation) { o.holdsLeaderKey, o.synchronous = false, false }, shutdownKill},
 		{"paused", func(o *shutdownObservation) { o.paused = true }, shutdownWait},
 		{"a restore", func(o *shutdownObservation) { o.downExpected = true }, shutdownWait},
 	} {
-		o := shutdownObservation{leader: true, synchronous: true, standbys: []string{"n2"}, target: "n2"}
+		o := shutdownObservation{holdsLeaderKey: true, synchronous: true, standbys: []string{"n2"}, target: "n2"}
 		c.change(&o)
 		if got := decideStalledShutdown(o); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
@@ -39,7 +39,7 @@ func TestShutdownForRestoreIsNotKilled(t *testing.T) {
 	var log strings.Builder
 	k.n.Log = slog.New(slog.NewTextHandler(&log, nil))
 	kills := func() bool {
-		must.Succeed(t, (&reactor{g: k}).endStalledShutdown(t.Context(), livePostmaster(t)))
+		must.Succeed(t, (&reactor{keeper: k}).endStalledShutdown(t.Context(), livePostmaster(t)))
 		return strings.Contains(log.String(), "killing PostgreSQL")
 	}
 	release := k.deps.Holds.HoldPatroni(true, func() string { return "a restore" })

@@ -56,7 +56,7 @@ func (r *reactor) watchStandIn(ctx context.Context) {
 
 func (r *reactor) startStandIn(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	r.g.n.Log.Info("no replica is synchronous: pgha releases commits until PostgreSQL's checkpoint has ended")
+	r.keeper.n.Log.Info("no replica is synchronous: pgha releases commits until PostgreSQL's checkpoint has ended")
 	go func() {
 		for warned := false; ; warned = true {
 			err := r.watcher.StandIn(ctx, patroni.ReplicationUser)
@@ -64,7 +64,7 @@ func (r *reactor) startStandIn(ctx context.Context) (stop func()) {
 				return
 			}
 			if !warned {
-				r.g.n.Log.Warn("commits may wait until the checkpoint has ended", "err", err)
+				r.keeper.n.Log.Warn("commits may wait until the checkpoint has ended", "err", err)
 			}
 		}
 	}()
