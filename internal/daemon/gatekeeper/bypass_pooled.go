@@ -25,21 +25,23 @@ func decidePooledBypass(o bypassObservation) []uint16 {
 	return []uint16{o.readWrite, programs.PoolerRoute.Port()}
 }
 
-// poolerMayBypass reports whether there is a pooler that can do without HAProxy. The audit log needs HAProxy's log. A trial may return
-// to a version that would reset the pooler's translated sessions.
+// poolerMayBypass reports whether there is a pooler that can do without HAProxy. The audit log needs HAProxy's log. While a new pgha
+// runs on trial, the upgrade may be rolled back to a version that would reset the pooler's translated sessions.
 func (k *Keeper) poolerMayBypass(s cluster.Settings) bool {
-	return s.Bypass && s.Pooler != "" && !s.Audit && k.n.Config.Address.Is4() && !k.deps.OnTrial()
+	isWanted := s.Bypass && s.Pooler != ""
+	return isWanted && !s.Audit && k.n.Config.Address.Is4() && !k.deps.OnTrial()
 }
 
-// poolerJob opens each PgBouncer process to the bypass. It also runs on a replica, so that the first clients after a promotion benefit.
+// poolerJob prepares each PgBouncer process for clients that bypass HAProxy. It also runs on a replica, so that the first clients after
+// a promotion benefit.
 func (k *Keeper) poolerJob() schedule.Job {
-	opened := 0
+	opened := 0 // PID of the last process that was tried
 	open := func(ctx context.Context) error {
 		pid := k.deps.Programs.RelayingPooler()
 		if pid == 0 || pid == opened || !k.poolerCanCancelAll(ctx) {
 			return nil
 		}
-		opened = pid // a host that forbids it once will do so again
+		opened = pid // also after an error, because a second attempt would fail too
 		if err := k.deps.Programs.OpenPooler(ctx, pid); err != nil && ctx.Err() == nil {
 			k.n.Log.Warn("clients reach the pooler through HAProxy", "err", err)
 		}
@@ -49,7 +51,7 @@ func (k *Keeper) poolerJob() schedule.Job {
 	return schedule.Job{Name: "let clients reach the pooler directly", While: applies, Every: poolerCheckInterval, Run: open}
 }
 
-// noOlderSessionSQL is true on a replica, whose sessions end before a promotion.
+// noOlderSessionSQL tells whether all TCP sessions began after $1. It is also true on a replica, whose sessions end before a promotion.
 const noOlderSessionSQL = `SELECT pg_is_in_recovery() OR NOT EXISTS (SELECT FROM pg_stat_activity
 	WHERE backend_type = 'client backend' AND client_addr IS NOT NULL AND backend_start < $1)`
 

@@ -35,7 +35,7 @@ const (
 
 // unconfirmedCommit is a commit that was seen waiting during a stall.
 type unconfirmedCommit struct {
-	postmaster int
+	postmaster int           // PID
 	lsn        uint64        // at or after the commit record
 	confirmed  uint64        // the standbys' position when the commit was last seen waiting
 	seen       time.Duration // when the commit was last seen waiting
@@ -51,8 +51,11 @@ const (
 
 // decideReply decides whether the reply to a commit may reach its client.
 func decideReply(c unconfirmedCommit, p postgres.Probe) replyAction {
+	hasRestarted := p.PID != 0 && p.PID != c.postmaster
+	// The commit has stopped waiting, although the standbys have confirmed nothing since.
+	wasCancelled := p.At-c.seen >= disconnectDelay && p.ConfirmedLSN() <= c.confirmed
 	switch {
-	case p.Kind == postgres.Gone, p.PID != 0 && p.PID != c.postmaster:
+	case p.Kind == postgres.Gone, hasRestarted:
 		return replyDiscard
 	case p.Kind != postgres.Primary || p.Err != "":
 		return replyWithhold
@@ -60,7 +63,7 @@ func decideReply(c unconfirmedCommit, p postgres.Probe) replyAction {
 		return replyRelease
 	case p.ConfirmedLSN() >= c.lsn:
 		return replyRelease
-	case p.At-c.seen >= disconnectDelay && p.ConfirmedLSN() <= c.confirmed:
+	case wasCancelled:
 		return replyDiscard
 	}
 	return replyWithhold
@@ -72,6 +75,7 @@ type stallTimer struct {
 	since     time.Duration // 0: no commit waits
 }
 
+// observe processes a probe and returns the duration of the stall, or 0.
 func (s *stallTimer) observe(p postgres.Probe) time.Duration {
 	confirmed := p.ConfirmedLSN()
 	// Cancelled commits no longer wait, so their unconfirmed WAL keeps the timer running.
@@ -95,9 +99,9 @@ type cancelGuard struct {
 	stalled time.Duration
 	commits map[netip.AddrPort]unconfirmedCommit
 
-	// The last state that the kernel accepted. At first it may hold the list of an earlier daemon.
+	// changed is set while the kernel's list of withheld clients must be written. At first it may be the list of an earlier daemon.
 	changed   bool
-	minLength uint32
+	minLength uint32 // of the withheld replies, as last written
 	writtenAt time.Duration
 
 	sweptAt time.Duration // when terminateAbandoned last ran
@@ -123,7 +127,8 @@ func (c *cancelGuard) observe(ctx context.Context, p postgres.Probe) error {
 		return nil
 	}
 	c.stalled = c.timer.observe(p)
-	if p.SyncWaiting == 0 || c.stalled < stallDelay && len(c.commits) == 0 {
+	isNothingToWithhold := c.stalled < stallDelay && len(c.commits) == 0
+	if p.SyncWaiting == 0 || isNothingToWithhold {
 		return nil
 	}
 	waits, err := c.keeper.deps.Watcher.CommitWaits(ctx)
@@ -132,7 +137,7 @@ func (c *cancelGuard) observe(ctx context.Context, p postgres.Probe) error {
 		switch {
 		case c.stalled >= stallDelay:
 			commit.lsn = w.LSN
-		case !known:
+		case !known: // the stall is over, so only the commits that it has caught are followed
 			continue
 		}
 		commit.postmaster, commit.confirmed, commit.seen = p.PID, p.ConfirmedLSN(), p.At
@@ -166,8 +171,9 @@ func (c *cancelGuard) apply(ctx context.Context, p postgres.Probe) (err error) {
 	if c.stalled >= longStall {
 		minLength = 0
 	}
-	c.changed = c.changed || len(c.commits) != before ||
-		before > 0 && (minLength < c.minLength || p.At-c.writtenAt >= withholdRenewInterval)
+	withholdsMore := minLength < c.minLength
+	isRenewalDue := p.At-c.writtenAt >= withholdRenewInterval
+	c.changed = c.changed || len(c.commits) != before || (before > 0 && (withholdsMore || isRenewalDue))
 	if !c.changed {
 		return err
 	}

@@ -86,7 +86,8 @@ type syncWakeObservation struct {
 // decideSyncWake decides whether to wake Patroni because a streaming replica could become the synchronous standby. Until it does,
 // losing the primary loses data, and Patroni would notice the replica only in its next loop.
 func decideSyncWake(o syncWakeObservation) (bool, string) {
-	if !o.holdsLeaseAsPrimary || !o.synchronous || o.hasSyncStandby || o.candidate == "" || o.sinceWake < syncWakeInterval {
+	needsStandby := o.holdsLeaseAsPrimary && o.synchronous && !o.hasSyncStandby
+	if !needsStandby || o.candidate == "" || o.sinceWake < syncWakeInterval {
 		return false, ""
 	}
 	return true, o.candidate + " is streaming, and there is no synchronous replica yet"
@@ -120,7 +121,9 @@ func decideSyncRecheck(c syncObservation) (bool, string) {
 			return true, fmt.Sprintf("commits do not wait for %s, which could take over without them", name)
 		}
 	}
-	if len(c.listed) > 0 || c.standbyNames == patroni.AbsentStandby || c.waiting < unlistedStandbyTimeout {
+	// In strict mode, commits wait on purpose for a standby that does not exist.
+	isWaitIntended := len(c.listed) > 0 || c.standbyNames == patroni.AbsentStandby
+	if isWaitIntended || c.waiting < unlistedStandbyTimeout {
 		return false, ""
 	}
 	return true, fmt.Sprintf("commits have waited for %s for a replica that is no longer synchronous", c.waiting.Round(time.Second))
@@ -137,9 +140,10 @@ func (s *standbyTracker) waitingFor(at time.Duration) time.Duration {
 	if s.since == 0 {
 		return 0
 	}
-	return max(at-s.since, 1)
+	return max(at-s.since, 1) // 0 would mean that no commit waits
 }
 
+// standbyState is what standbyTracker remembers of one standby. Its durations are readings of the monotonic clock.
 type standbyState struct {
 	replyTime   time.Time     // the last sign of life, by the standby's clock
 	replySeenAt time.Duration // by this node's clock
@@ -162,7 +166,7 @@ func (s *standbyTracker) observe(p postgres.Probe, holdsLeaseAsPrimary bool, sta
 			state = &standbyState{}
 		}
 		byName[name] = state
-		o := standbyObservation{holdsLeaseAsPrimary: holdsLeaseAsPrimary, sinceWake: time.Hour}
+		o := standbyObservation{holdsLeaseAsPrimary: holdsLeaseAsPrimary, sinceWake: time.Hour} // never woken counts as long ago
 		for _, r := range p.Replicas {
 			if r.Name != name {
 				continue
@@ -198,18 +202,19 @@ const (
 type patroniObservation struct {
 	running    bool
 	uptime     time.Duration
-	stoppedFor time.Duration // by a signal
-	leaseAge   time.Duration // since it last renewed its etcd lease; 0 = unknown
-	loopWait   time.Duration
+	stoppedFor time.Duration          // how long a signal such as SIGSTOP has suspended it
+	leaseAge   time.Duration          // since it last renewed its etcd lease; 0 = unknown
+	loopWait   time.Duration          // Patroni's loop_wait; 0 = unknown
 	quorumFor  time.Duration          // how long etcd has answered this node continuously
 	hung       bool                   // PostgreSQL hangs
 	starved    bool                   // Patroni waits for CPU time
-	copying    bool                   // or rewinding
-	remote     bool                   // outside the active site
+	copying    bool                   // pg_basebackup or pg_rewind fills the data directory
+	remote     bool                   // this node is outside the active site
 	lastExit   *supervisor.ExitStatus // of the previous process, if any
 }
 
-// maxLeaseAge is longer on a remote node, where one loop may log in to the primary several times.
+// maxLeaseAge returns how long Patroni may go without renewing its lease. That is longer on a remote node, where one loop may log in
+// to the primary several times.
 func (o patroniObservation) maxLeaseAge() time.Duration {
 	if o.remote {
 		return 2 * maxMissedLoops * o.loopWait
@@ -275,19 +280,21 @@ type serverObservation struct {
 	downFor         time.Duration // how long PostgreSQL has been down or in recovery while this node is owner and leader
 	streaming       bool
 	reportedRunning bool          // in Patroni's member key
-	stopping        bool          // PostgreSQL is being stopped or restarted on purpose
+	stopping        bool          // Patroni may not start or promote PostgreSQL now
 	sinceWake       time.Duration // since Patroni was last woken for this reason
 }
 
 // decideServer decides whether to wake Patroni because of PostgreSQL's state. A crashed server without a successor need not wait
 // for Patroni's next loop to restart, and a streaming replica does not count until Patroni has reported it.
 func decideServer(o serverObservation) (bool, string) {
-	isLeader := o.owner == o.self && o.leader == o.self && o.downFor >= crashRestartDelay
+	holdsLeaseAndKey := o.owner == o.self && o.leader == o.self
+	noSuccessor := holdsLeaseAndKey && o.downFor >= crashRestartDelay
 	switch {
 	case o.stopping || o.sinceWake < wakeInterval:
-	case isLeader && o.kind == postgres.Gone:
+		return false, ""
+	case noSuccessor && o.kind == postgres.Gone:
 		return true, "PostgreSQL has crashed and no replica has taken over"
-	case isLeader && o.kind == postgres.Recovery:
+	case noSuccessor && o.kind == postgres.Recovery:
 		return true, "PostgreSQL is running but not promoted yet"
 	case o.streaming && !o.reportedRunning:
 		return true, "PostgreSQL streams from the primary, but Patroni has not reported that yet"
@@ -297,9 +304,9 @@ func decideServer(o serverObservation) (bool, string) {
 
 // quorumObservation is the input of decideWithoutQuorum.
 type quorumObservation struct {
-	held          bool          // Patroni is held already
+	held          bool          // Patroni is kept stopped for this reason already
 	quorum        bool          // the gate's last transaction succeeded
-	servesWriters bool          // this node owns the gate, which is open, and PostgreSQL takes writes
+	servesWriters bool          // this node admits writers, and PostgreSQL answers as a primary or hangs
 	agreed        bool          // all other members have agreed not to take over
 	paused        bool          // Patroni is paused, and would not demote
 	lostFor       time.Duration // since the last successful transaction
@@ -363,11 +370,11 @@ type diskObservation struct {
 	holdsLeaseAsPrimary bool
 	paused              bool // Patroni is paused
 	switchoverPending   bool
-	free, total         uint64
-	sinceSwitchover     time.Duration // for low disk space
+	free, total         uint64        // bytes on the disk of the WAL; total is 0 if unknown
+	sinceSwitchover     time.Duration // since the last attempt to switch over for low disk space
 	replicas            []diskReplica
-	lastingFree         uint64 // without temporary files
-	lowFor              time.Duration
+	lastingFree         uint64        // free bytes once the temporary files are gone
+	lowFor              time.Duration // how long the space has been low
 }
 
 // decideDisk returns the replica to switch over to because the local disk is filling up, or "". low reports low disk space even
@@ -407,7 +414,7 @@ func decideDisk(o diskObservation) (candidate string, low bool, reason string) {
 
 // diskHoldObservation is the input of decideDiskHold.
 type diskHoldObservation struct {
-	held        bool
+	held        bool // Patroni is kept stopped for this reason already
 	kind        postgres.Kind
 	downFor     time.Duration // since PostgreSQL last answered as primary or replica
 	exits       int           // within diskExitWindow, with less than minFreeToRun
@@ -419,12 +426,13 @@ func decideDiskHold(o diskHoldObservation) (bool, string) {
 	reason := fmt.Sprintf("waiting for disk space: PostgreSQL cannot run with %s left for its WAL; "+
 		"it starts automatically when %s are free",
 		config.FormatBytes(o.free), config.FormatBytes(minFreeToResume))
+	staysDown := o.downFor >= diskHoldDelay || o.exits >= maxDiskExits
 	switch {
 	case o.total == 0:
 		return o.held, reason // unknown: no change
 	case o.held:
 		return o.free < minFreeToResume, reason
-	case o.kind == postgres.Gone && o.free < minFreeToRun && (o.downFor >= diskHoldDelay || o.exits >= maxDiskExits):
+	case o.kind == postgres.Gone && o.free < minFreeToRun && staysDown:
 		return true, reason
 	}
 	return false, ""
@@ -432,13 +440,15 @@ func decideDiskHold(o diskHoldObservation) (bool, string) {
 
 // diskExitCounter counts server exits with a full disk.
 type diskExitCounter struct {
-	previous postgres.Kind
+	previous postgres.Kind // "" before the first probe
 	times    []time.Duration
 }
 
 // observe processes a probe and returns the number of exits within diskExitWindow.
 func (e *diskExitCounter) observe(p postgres.Probe, now time.Duration) int {
-	if p.Kind == postgres.Gone && e.previous != postgres.Gone && e.previous != "" && p.DiskTotal > 0 && p.DiskFree < minFreeToRun {
+	hasJustExited := p.Kind == postgres.Gone && e.previous != postgres.Gone && e.previous != ""
+	isDiskFull := p.DiskTotal > 0 && p.DiskFree < minFreeToRun
+	if hasJustExited && isDiskFull {
 		e.times = append(e.times, now)
 	}
 	e.previous = p.Kind

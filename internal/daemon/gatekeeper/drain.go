@@ -42,9 +42,9 @@ const (
 type plannedStop struct {
 	drainTimeout time.Duration
 	startedAt    time.Time
-	expired      func() error // not nil once a stop can no longer be the announced one
-	forget       func()
-	syncFloating func() netip.Addr
+	expired      func() error                          // not nil once a stop is too late to be the planned one
+	forget       func()                                // ends the timer behind expired
+	syncFloating func() netip.Addr                     // see Keeper.PrepareStop
 	heldAt       time.Time                             // valid once result is set
 	result       atomic.Pointer[switchover.HoldResult] // set once Patroni's hook has run
 }
@@ -75,21 +75,23 @@ type drainObservation struct {
 // decideDrain returns the PIDs to terminate, the number of sessions to wait for, and the number that are no longer waited for.
 func decideDrain(o drainObservation) (terminate []int, wait, overdue int) {
 	for _, s := range o.sessions {
+		isOutOfTime := min(s.txAge, o.elapsed) >= o.drainTimeout || o.heldFor >= maxHold
+		isFromPool := s.age >= maxOneShotAge
 		switch {
-		case s.busy && (min(s.txAge, o.elapsed) >= o.drainTimeout || o.heldFor >= maxHold):
+		case s.busy && isOutOfTime:
 			overdue++
-		case s.chained && !s.local && s.age >= maxOneShotAge: // may never be seen idle
+		case s.chained && !s.local && isFromPool: // begins one transaction after another, and may never be seen idle
 			terminate = append(terminate, s.pid)
 			wait++
 		case s.busy && (o.held || s.txAge >= longTransaction):
 			wait++
-		case !o.held, s.busy, s.local:
+		case !o.held, s.busy, s.local: // left alone: before the hold only long transactions count, and afterwards no idle local session
 		case s.connecting && o.heldFor < maxOneShotAge:
 			wait++
-		case s.connecting: // may never log in
+		case s.connecting: // no longer waited for, because it may never log in
 		case s.fresh && s.idle < maxOneShotAge: // its first transaction may be in flight from a busy host
 			wait++
-		case s.age >= maxOneShotAge || s.idle >= maxOneShotIdle:
+		case isFromPool || s.idle >= maxOneShotIdle:
 			terminate = append(terminate, s.pid)
 			wait++
 		default: // has just finished its only transaction
@@ -99,8 +101,8 @@ func decideDrain(o drainObservation) (terminate []int, wait, overdue int) {
 	return terminate, wait, overdue
 }
 
-// A session in an unknown state (track_activities is off) counts as busy. A session that is still logging in is "starting" in
-// PostgreSQL 18 and later, and unlisted in older versions.
+// drainQuery lists the sessions for listSessions. A session in an unknown state (track_activities is off) counts as busy. A session
+// that is still logging in is "starting" in PostgreSQL 18 and later, and unlisted in older versions.
 const drainQuery = `SELECT pid, backend_type = 'client backend', COALESCE(host(client_addr), ''), COALESCE(client_port, 0), COALESCE(state, ''),
 	EXTRACT(EPOCH FROM clock_timestamp() - COALESCE(xact_start, backend_start))::float8, EXTRACT(EPOCH FROM clock_timestamp() - backend_start)::float8,
 	EXTRACT(EPOCH FROM clock_timestamp() - COALESCE(state_change, backend_start))::float8, COALESCE(query, '') = '',
@@ -185,7 +187,8 @@ func (k *Keeper) PrepareStop(ctx context.Context, req switchover.HoldRequest, sy
 // unannounced stop is not delayed.
 func (k *Keeper) quiesce(ctx context.Context, c *pgx.Conn) error {
 	p := k.planned.Load()
-	if p == nil || p.result.Load() != nil || p.expired() != nil || !k.n.HoldsLease() {
+	awaitsDrain := p != nil && p.result.Load() == nil && p.expired() == nil
+	if !awaitsDrain || !k.n.HoldsLease() {
 		return nil
 	}
 	k.holdFloating(ctx, p)
@@ -235,7 +238,10 @@ func (k *Keeper) drain(ctx context.Context, c *pgx.Conn, p *plannedStop, held bo
 		}
 		if wait > 0 {
 			emptyPolls = 0
-		} else if emptyPolls++; !held || emptyPolls >= minEmptyPolls {
+		} else {
+			emptyPolls++
+		}
+		if wait == 0 && (!held || emptyPolls >= minEmptyPolls) {
 			r.Ended, r.Open, r.Held = len(terminated), overdue, o.heldFor
 			return r, nil
 		}
@@ -249,7 +255,7 @@ func (k *Keeper) drain(ctx context.Context, c *pgx.Conn, p *plannedStop, held bo
 func markChained(sessions []drainSession, firstTx map[int]time.Time) (pids []int) {
 	for i, s := range sessions {
 		switch first, seen := firstTx[s.pid]; {
-		case !s.busy, s.fresh: // the login has a transaction of its own
+		case !s.busy, s.fresh: // nothing to record: no transaction, or only that of the login
 		case !seen:
 			firstTx[s.pid] = s.txStart
 		case !first.Equal(s.txStart):
@@ -311,7 +317,7 @@ func (k *Keeper) ReleaseHold(ctx context.Context) (switchover.HoldResult, error)
 	err := k.releaseConnections(ctx)
 	k.pauseBypass(ctx, 0)
 	if k.n.HoldsLease() { // asynchronous: the caller must not wait for an unreachable node
-		k.announceHold(ctx, 0)
+		k.announceHold(ctx, 0) // withdraws the notice
 		go k.deps.Programs.ResumePoolers(context.WithoutCancel(ctx))
 	}
 	return r, err

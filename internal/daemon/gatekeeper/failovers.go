@@ -27,7 +27,7 @@ func (k *Keeper) onFailover(f gate.Failover) {
 		return // the first start after a total loss takes over the lost primary's record, which is not a failover
 	}
 	f = includeHold(f, k.announced.Load())
-	if !f.Returned { // otherwise the old owner has acknowledged nothing, whatever its settings
+	if !f.Returned { // f.Returned means that f.From has acknowledged no commit, so its settings do not matter
 		f.Loss = lossWithSettings(f.Loss, k.n.Peers.LastReport(f.From).Postgres.Evidence)
 	}
 	k.mu.Lock()

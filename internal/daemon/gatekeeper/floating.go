@@ -25,7 +25,11 @@ func (k *Keeper) holdFloating(ctx context.Context, p *plannedStop) {
 	}
 	ports := k.clientPorts()
 	err := k.Kernel.HoldAddress(ctx, a, ports, maxOneShotAge+maxHold+switchover.HoldTimeout)
-	for start, waiting := time.Now(), true; err == nil && waiting && time.Since(start) < maxOneShotAge && poll.Sleep(ctx, handshakeDelay); {
+	start, waiting := time.Now(), true
+	for err == nil && waiting {
+		if time.Since(start) >= maxOneShotAge || !poll.Sleep(ctx, handshakeDelay) {
+			break
+		}
 		waiting, err = k.Kernel.HasUnanswered(ctx, a, ports)
 	}
 	if err != nil {

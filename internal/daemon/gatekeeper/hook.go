@@ -52,7 +52,7 @@ func (k *Keeper) persistAdmission() error {
 func (k *Keeper) lastPrimaryFile() string { return filepath.Join(k.n.Paths.Run, "served.json") }
 
 func (k *Keeper) saveLastPrimary(p postmaster) {
-	_ = os.Remove(k.admissionFile()) // used up; a leftover file could apply to any postmaster
+	_ = os.Remove(k.admissionFile()) // the promotion is over, and an empty file would admit any later postmaster
 	if err := fsx.WriteJSON(k.lastPrimaryFile(), p, 0o600); err != nil {
 		k.n.Log.Warn("cannot record the primary's postmaster for the next daemon", "err", err)
 	}
@@ -121,7 +121,7 @@ func (k *Keeper) serveHook(ctx context.Context) error {
 	lastRefusal.Store("")
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /v1/admit", func(w http.ResponseWriter, r *http.Request) {
-		// The hook asks again, so that it never acts on an old answer.
+		// Wait only briefly: Patroni's hook repeats the request, and so never acts on an old answer.
 		waitCtx, cancel := context.WithTimeout(r.Context(), time.Second)
 		defer cancel()
 		poll.Holds(waitCtx, 20*time.Millisecond, 0, k.deps.EtcdVerified) // waits only right after startup

@@ -12,7 +12,7 @@ import (
 // kernelAdapter implements gate.Kernel. The gate calls it from one goroutine at a time.
 type kernelAdapter struct {
 	table   *kernel.Kernel
-	replica atomic.Bool // no session from owner mode can remain
+	replica atomic.Bool // the gate was last opened in replica mode, so no session from owner mode remains
 
 	ownerUntil atomic.Pointer[time.Time] // when the gate closes, or has closed, for writers
 	changed    chan struct{}             // signals a change of ownerUntil

@@ -8,7 +8,8 @@ import (
 	"pgha/internal/ops/switchover"
 )
 
-// The new primary times a switchover, but clients wait from the moment when the old primary holds their connections.
+// The new primary measures how long a switchover took, but clients wait from the earlier moment when the old primary holds their
+// connections. The old primary therefore announces that moment to all nodes.
 
 // announcedHold is a [switchover.HoldNotice] and its arrival time, which avoids a comparison of two hosts' clocks.
 type announcedHold struct {
@@ -16,7 +17,7 @@ type announcedHold struct {
 	at    time.Time
 }
 
-// announceHold does not wait, because only reports depend on the notice.
+// announceHold tells all nodes that this primary holds connections from now on. It does not wait, because only reports depend on it.
 func (k *Keeper) announceHold(ctx context.Context, epoch uint64) {
 	go switchover.HoldNoticeTask.RunOnAll(context.WithoutCancel(ctx), k.n, switchover.HoldNotice{Epoch: epoch})
 }
@@ -26,8 +27,8 @@ func (k *Keeper) RecordHold(notice switchover.HoldNotice) {
 	k.announced.Store(&announcedHold{notice.Epoch, time.Now()})
 }
 
-// includeHold adds the old primary's drain and shutdown to a switchover. They count as admission, because older versions take
-// any time in an earlier phase for the sign of a failover.
+// includeHold adds the old primary's drain and shutdown to a switchover. They count towards the phase Admit, because older
+// versions show the change as a failover if an earlier phase took any time.
 func includeHold(f gate.Failover, h *announcedHold) gate.Failover {
 	if h == nil || !f.IsSwitchover() || h.epoch+1 != f.Epoch {
 		return f

@@ -24,12 +24,12 @@ const primaryPathInterval = haproxy.UnreachableTTL / 3
 // primaryPath is what a node knows of its path to the primary on another node.
 type primaryPath struct {
 	primary       string
-	connectErrors uint64 // HAProxy's count
-	failingSince  time.Time
+	connectErrors uint64    // HAProxy's count
+	failingSince  time.Time // zero unless the last probe failed
 }
 
-// needsProbe takes in the state of the primary's server, which is zero if there is none. Contact alone proves nothing, because a
-// stateful firewall spares open connections.
+// needsProbe records HAProxy's statistics for the primary, which are zero if there is none, and reports whether there is a sign of
+// trouble. inContact says that replication and the API work. That alone proves nothing: a stateful firewall spares open connections.
 func (p *primaryPath) needsProbe(server haproxy.ServerStat, inContact bool) bool {
 	if server.Server != p.primary {
 		*p = primaryPath{primary: server.Server}
@@ -39,7 +39,7 @@ func (p *primaryPath) needsProbe(server haproxy.ServerStat, inContact bool) bool
 	return p.primary != "" && (clientsFailed || !inContact || !p.failingSince.IsZero())
 }
 
-// record takes in the outcome of a pass, and returns for how long all probes have failed.
+// record notes the result of a probe, nil if none was needed, and returns for how long all probes have failed.
 func (p *primaryPath) record(fault error, at time.Time) time.Duration {
 	if fault == nil {
 		p.failingSince = time.Time{}
@@ -54,7 +54,7 @@ func (p *primaryPath) record(fault error, at time.Time) time.Duration {
 // primaryPathJob takes the node out of a load balancer's pool while it cannot reach the primary for longer than a failover takes.
 func (k *Keeper) primaryPathJob() schedule.Job {
 	var path primaryPath
-	marked := false
+	marked := false // HAProxy was told that the primary is unreachable
 	run := func(ctx context.Context) error {
 		var fault error
 		primary, server := k.findRoutedPrimary(ctx)
@@ -98,7 +98,8 @@ func shouldOtherNodeServe(self string, s gate.Status, w node.World) bool {
 	return s.Owner != self && s.State == gate.Open && !w.ClientsHeld()
 }
 
-// probePrimary sends the large packets to the API, because PostgreSQL would log them as an error.
+// probePrimary checks that PostgreSQL's port accepts a connection, and that large packets arrive. It sends those to the API's port,
+// because PostgreSQL would log them as an error.
 func probePrimary(ctx context.Context, m cluster.Member) error {
 	const effect = "clients of this node cannot reach the primary "
 	if netpath.Connect(ctx, netip.AddrPortFrom(m.Addr, m.Ports.Postgres).String()) != netpath.Open {

@@ -17,14 +17,15 @@ const postgresRestartTimeout = 60 * time.Second
 
 // forwardProbes reports the state of PostgreSQL and Patroni to the gate after each probe.
 func (k *Keeper) forwardProbes(ctx context.Context) {
-	var gone, restarting bool
+	var gone bool       // the previous probe found no PostgreSQL
+	var restarting bool // its last exit belongs to a planned restart, which is not complete yet
 	var exitedAt time.Time
 	var lastReplicaProbe postgres.Probe
 	lastPrimary := k.loadLastPrimary()
 	var systemID string
 	var promotion pgprogress.Promotion
-	pid := 0
-	lastAnswer := time.Now() // of a primary; reset in other states
+	pid := 0                 // of the postmaster for which systemID was read
+	lastAnswer := time.Now() // when PostgreSQL was last anything but a primary that refuses pgha's connections
 	k.deps.Watcher.Follow(ctx, func(p postgres.Probe) {
 		// A replica that no longer streams knows only the timeline of its last checkpoint. Its real timeline never decreases.
 		if p.Kind == postgres.Recovery {
@@ -67,8 +68,9 @@ func (k *Keeper) forwardProbes(ctx context.Context) {
 			restarting = false
 		}
 		gone = p.Kind == postgres.Gone
-		l.Restarting = p.Stopping || (p.Kind == postgres.Gone || p.Kind == postgres.Starting) &&
-			restarting && time.Since(exitedAt) < postgresRestartTimeout && !l.Stopping
+		isNotUpYet := p.Kind == postgres.Gone || p.Kind == postgres.Starting
+		isReturnExpected := restarting && time.Since(exitedAt) < postgresRestartTimeout && !l.Stopping
+		l.Restarting = p.Stopping || (isNotUpYet && isReturnExpected)
 		k.Gate.SetLocal(l)
 		if promoted { // after the gate update, which clients are waiting for
 			k.saveLastPrimary(lastPrimary)

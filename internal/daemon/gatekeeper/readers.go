@@ -15,6 +15,7 @@ import (
 
 // HAProxy routes the read-only port to the primary while no replica is available, and a pool would keep such a session for good.
 // Once a replica serves again, each node ends those of its own HAProxy between their transactions, so that the clients reconnect.
+// These sessions are called fallback readers.
 
 const (
 	readerInterval = 5 * time.Second
@@ -47,7 +48,7 @@ type readerObservation struct {
 	primary      string
 	sessions     []primarySession
 	readers      []haproxy.FallbackReader
-	sinceListing time.Duration // of readers
+	sinceListing time.Duration // since HAProxy listed the readers
 	replicaUpFor time.Duration
 }
 
@@ -92,17 +93,21 @@ func decideReaders(o readerObservation) (pids []int) {
 		isReader[r] = true
 	}
 	for _, s := range o.sessions {
-		switch {
-		case !isReader[haproxy.FallbackReader{Server: o.primary, Source: netip.AddrPortFrom(s.Client, s.Port)}]:
-		case s.Age <= o.sinceListing: // it may have reused the port of a reader that has left
-		case s.Idle && s.StateAge >= readerQuietTime, o.replicaUpFor >= readerPatience && s.StateAge < maxWatchedTransaction:
+		isListed := isReader[haproxy.FallbackReader{Server: o.primary, Source: netip.AddrPortFrom(s.Client, s.Port)}]
+		// A session that is younger than the list may have reused the port of a reader that has left.
+		if !isListed || s.Age <= o.sinceListing {
+			continue
+		}
+		isQuiet := s.Idle && s.StateAge >= readerQuietTime
+		mayPauseSoon := s.StateAge < maxWatchedTransaction
+		if isQuiet || (o.replicaUpFor >= readerPatience && mayPauseSoon) {
 			pids = append(pids, s.PID)
 		}
 	}
 	return pids
 }
 
-// A session in an unknown state (track_activities is off) is never ended.
+// primarySessionsSQL fills primarySession. A session in an unknown state (track_activities is off) is never ended.
 const primarySessionsSQL = `SELECT pid, client_addr, client_port, state = 'idle',
 	clock_timestamp() - COALESCE(xact_start, state_change), clock_timestamp() - backend_start
 	FROM pg_stat_activity WHERE backend_type = 'client backend' AND client_addr IS NOT NULL AND state_change IS NOT NULL`

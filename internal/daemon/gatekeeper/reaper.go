@@ -61,7 +61,9 @@ func (r *retransmitTracker) needsScan(count uint64, limit time.Duration, now tim
 	if count != r.count {
 		r.count, r.changedAt = count, now
 	}
-	if now.Sub(r.changedAt) >= 3*limit && now.Sub(r.scannedAt) < 3*limit {
+	window := 3 * limit
+	hasRetransmitted, hasScanned := now.Sub(r.changedAt) < window, now.Sub(r.scannedAt) < window
+	if !hasRetransmitted && hasScanned {
 		return false
 	}
 	r.scannedAt = now

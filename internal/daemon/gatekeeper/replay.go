@@ -18,7 +18,7 @@ import (
 const (
 	// maxReaderDelay is the replay time of the WAL that readers may hold back on a failover candidate.
 	maxReaderDelay = 5 * time.Second
-	// maxReaderBacklog takes a fast replica about that long. Its rate is unknown, because it never falls behind.
+	// maxReaderBacklog is the same limit in bytes, for a replica that never falls behind and so has no measured rate of replay.
 	maxReaderBacklog = 256 << 20
 	// backlogCheckInterval applies while there is a backlog.
 	backlogCheckInterval = 100 * time.Millisecond
@@ -33,16 +33,18 @@ type backlogObservation struct {
 	candidate       bool          // a failover could promote this replica
 	successor       bool          // a switchover to this replica is in progress
 	primarySilent   bool          // the primary neither renews its write lease nor sends WAL
-	delayConfigured bool
+	delayConfigured bool          // the operator has set max_standby_streaming_delay
 }
 
 // decideUnblock returns the reason to terminate the sessions that block replay, or "".
 func decideUnblock(o backlogObservation) string {
 	switch {
 	case o.backlog <= switchover.NegligibleBacklog:
+		return ""
 	case o.successor:
 		return reasonSuccessor
 	case !o.candidate, o.delayConfigured:
+		return ""
 	case o.primarySilent:
 		return "the primary does not answer, and this replica may have to take over"
 	case o.replayTime >= maxReaderDelay, o.backlog > maxReaderBacklog:
@@ -94,7 +96,7 @@ func (k *Keeper) ReplayLag() time.Duration {
 
 // backlogJob carries out decideUnblock.
 func (k *Keeper) backlogJob() schedule.Job {
-	var received uint64
+	var received uint64 // the received LSN at the previous run
 	var interval time.Duration
 	limit := func(ctx context.Context) error {
 		p := k.deps.Watcher.Latest()
@@ -164,7 +166,9 @@ func (k *Keeper) terminateBlocker(ctx context.Context, c *pgx.Conn, r postgres.R
 
 // isCaughtUp reports whether replay has passed goal and keeps pace. Replay stops short of a goal inside an incomplete record.
 func isCaughtUp(previous, r postgres.Replay, goal uint64) bool {
-	return !r.Blocked && r.Backlog() <= switchover.NegligibleBacklog && (r.Replayed >= goal || r.Replayed == previous.Replayed && !r.Busy)
+	keepsPace := !r.Blocked && r.Backlog() <= switchover.NegligibleBacklog
+	waitsForWAL := r.Replayed == previous.Replayed && !r.Busy
+	return keepsPace && (r.Replayed >= goal || waitsForWAL)
 }
 
 // CatchUp implements [switchover.CatchUpTask].
@@ -174,7 +178,7 @@ func (k *Keeper) CatchUp(ctx context.Context, req switchover.CatchUpRequest) (ou
 		var previous postgres.Replay
 		for goal := uint64(0); ; {
 			r, err := postgres.ReadReplay(ctx, c)
-			if goal == 0 {
+			if goal == 0 { // the goal is the WAL that had arrived at the start
 				goal = r.Received
 			}
 			out = switchover.CatchUpResult{Backlog: r.Backlog(), Paused: r.Paused}

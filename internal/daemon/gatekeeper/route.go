@@ -18,7 +18,7 @@ import (
 const (
 	// routeInterval is how soon the router corrects HAProxy: before a second health check of an unavailable Patroni can fail.
 	routeInterval = 250 * time.Millisecond
-	// vouchInterval is shorter than haproxy.RoleTTL.
+	// vouchInterval is how often the router renews HAProxy's table of roles. It is shorter than haproxy.RoleTTL.
 	vouchInterval = 2 * time.Second
 	// routeSettleTime is how long a route is repeated. A check may be under way, and a new worker does not get the commands at once.
 	routeSettleTime = 5 * time.Second
@@ -95,7 +95,8 @@ func (r *router) loop(ctx context.Context) error {
 		if !unchanged || !serving {
 			r.stopVouching(ctx)
 		}
-		if want.owner == "" || unchanged && r.disconnectAt.IsZero() && !serving {
+		isNothingToSend := unchanged && r.disconnectAt.IsZero() && !serving
+		if want.owner == "" || isNothingToSend {
 			continue
 		}
 		st := r.keeper.deps.Programs.HAProxy.Status()
@@ -108,12 +109,14 @@ func (r *router) loop(ctx context.Context) error {
 		} else if serving {
 			err = r.uphold(ctx, want.owner)
 		}
-		if err == nil && !r.disconnectAt.IsZero() && !time.Now().Before(r.disconnectAt) {
+		isDisconnectDue := !r.disconnectAt.IsZero() && !time.Now().Before(r.disconnectAt)
+		if err == nil && isDisconnectDue {
 			if err = r.disconnectNonOwners(ctx, want.owner); err == nil {
 				r.disconnectAt = time.Time{}
 			}
 		}
-		if retry = nil; err != nil && st.Health.Checked.IsZero() {
+		retry = nil
+		if err != nil && st.Health.Checked.IsZero() {
 			// HAProxy is about to listen. It accepts no clients until it has a route or has checked all servers.
 			retry = time.After(routeRetryDelay)
 			continue
@@ -145,7 +148,9 @@ func (r *router) isOwnerServing() bool {
 // isOwnerCurrent reports whether s.Owner is known to still be the owner. Without a quorum, another node may have taken over and
 // be serving clients that connect through this node.
 func isOwnerCurrent(s gate.Status) bool {
-	return s.Owner != "" && (s.Quorum && s.Silent < s.Promise/2 || s.Agreed || s.KeptOff)
+	hasRenewedRecently := s.Quorum && s.Silent < s.Promise/2
+	isTakeoverPostponed := s.Agreed || s.KeptOff // by agreement of all members, while etcd has no quorum
+	return s.Owner != "" && (hasRenewedRecently || isTakeoverPostponed)
 }
 
 // apply makes HAProxy send new sessions only to the owner, once it accepts writes.

@@ -8,20 +8,26 @@ import (
 	"pgha/internal/pg/haproxy"
 )
 
+// The router vouches for a serving owner by writing the nodes' roles to a table in HAProxy. While the entries last, they overrule
+// Patroni's answers to the health checks.
+
 // vouching is what the router knows of HAProxy's table of roles. The zero value means that the table is empty.
 type vouching struct {
-	workers   []int     // of the HAProxy that has the table
+	workers   []int     // PIDs of the HAProxy workers that have the table
 	since     time.Time // from when the table has been filled without a gap
 	renewedAt time.Time
 }
 
 // plan reports whether to renew the table, and whether to send the route again because a check may have changed it.
 func (v *vouching) plan(workers []int, now time.Time) (renew, resend bool) {
-	if len(workers) == 0 || !slices.Equal(workers, v.workers) || now.Sub(v.renewedAt) >= haproxy.RoleTTL {
+	mayHaveReloaded := len(workers) == 0 || !slices.Equal(workers, v.workers)
+	hasExpired := now.Sub(v.renewedAt) >= haproxy.RoleTTL
+	if mayHaveReloaded || hasExpired {
 		v.workers, v.since = workers, now
 	}
 	resend = now.Sub(v.since) < routeSettleTime
-	return resend || now.Sub(v.renewedAt) > vouchInterval-routeInterval/2, resend
+	isRenewalDue := now.Sub(v.renewedAt) > vouchInterval-routeInterval/2 // at the router's nearest tick
+	return resend || isRenewalDue, resend
 }
 
 // uphold keeps the health checks from changing the route to a serving owner. Its Patroni does not answer while it restarts, and the

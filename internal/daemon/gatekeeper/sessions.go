@@ -42,7 +42,7 @@ func terminateLogicalSenders(ctx context.Context, c *pgx.Conn) error {
 }
 
 // replayBlockersSQL ends the sessions that can delay replay on a replica. Patroni and pgha use the Unix socket for short
-// queries, so a session there ends only once its transaction has lasted a while.
+// queries, so a session there ends only once its transaction has lasted a while. If $1 is true, all but theirs end at once.
 const replayBlockersSQL = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
 	WHERE pg_is_in_recovery() AND pid <> pg_backend_pid() AND datid IS NOT NULL AND backend_type IN ('client backend', 'walsender')
 	AND (client_addr IS NOT NULL OR clock_timestamp() - xact_start > interval '1 s'

@@ -55,7 +55,7 @@ func decideStalledShutdown(o shutdownObservation) shutdownAction {
 func (r *reactor) newShutdownCheck(ctx context.Context) func() {
 	var (
 		server    postmaster
-		shutdown  *postgres.Shutdown // nil: server has not begun one
+		shutdown  *postgres.Shutdown // nil until server begins to shut down
 		sampledAt time.Duration
 		warned    bool
 	)
@@ -75,7 +75,8 @@ func (r *reactor) newShutdownCheck(ctx context.Context) func() {
 		if current := (postmaster{p.PID, p.Started}); current != server {
 			server, shutdown, warned = current, nil, false
 		}
-		if !p.Stopping && shutdown == nil || now-sampledAt < postgres.ShutdownSampleInterval {
+		isShuttingDown := p.Stopping || shutdown != nil
+		if !isShuttingDown || now-sampledAt < postgres.ShutdownSampleInterval {
 			return
 		}
 		sampledAt = now

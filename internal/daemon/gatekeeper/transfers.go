@@ -34,7 +34,8 @@ func (k *Keeper) pausedTransfers(ctx context.Context) func(kernel.Session) bool 
 	}
 }
 
-// transferClients keeps its last result while the primary is too busy to answer. Only the reaper may call it.
+// transferClients returns the addresses of the pg_basebackup and pg_rewind sessions on this server, or its last result while the server
+// is too busy to answer. That result has no lock, so only the job of reaperJob may call it.
 func (k *Keeper) transferClients(ctx context.Context) []netip.AddrPort {
 	if k.deps.Watcher.Latest().Stopping { // the shutdown waits for its WAL senders
 		return nil

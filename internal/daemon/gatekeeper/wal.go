@@ -37,7 +37,7 @@ func (k *Keeper) endOfWAL(p postgres.Probe) gate.Position {
 	return end
 }
 
-// serveWatermark gives Patroni the timeline and LSN of the watermark, both 0 if there is none.
+// serveWatermark gives Patroni the timeline and LSN up to which commits may have been acknowledged, both 0 if that is unknown.
 func (k *Keeper) serveWatermark(w http.ResponseWriter, r *http.Request) {
 	read, err := k.n.GateStore().Do(r.Context(), gate.Op{Kind: gate.Read})
 	if err != nil {
@@ -49,7 +49,8 @@ func (k *Keeper) serveWatermark(w http.ResponseWriter, r *http.Request) {
 }
 
 // decideMayLead answers Patroni before it takes the leader key or writes the sync key: 200 if this node may lead, 409 if it must leave
-// the key to another, and 503 if that is not known yet. The admission comes too late: by then the sync key excludes all other nodes.
+// the key to another, and 503 if that is not known yet. A refusal just before the promotion would come too late: by then the sync
+// key excludes all other nodes.
 func decideMayLead(wal gate.WALCheck, etcdVerified bool, etcdBlocker string) (status int, reason string) {
 	switch {
 	case etcdBlocker != "":
@@ -78,7 +79,7 @@ func (k *Keeper) serveWALCheck(w http.ResponseWriter, r *http.Request) {
 		}
 		wal = k.Gate.CheckWAL()
 	}
-	verified := k.deps.EtcdVerified() // first, because a comparison sets it after its result
+	verified := k.deps.EtcdVerified() // read before the blocker, which a comparison of the etcd data stores first
 	if status, reason := decideMayLead(wal, verified, k.deps.EtcdBlocker()); status != http.StatusOK {
 		http.Error(w, reason, status)
 	}
