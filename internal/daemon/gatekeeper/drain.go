@@ -85,7 +85,8 @@ func decideDrain(o drainObservation) (terminate []int, wait, overdue int) {
 			wait++
 		case s.busy && (o.held || s.txAge >= longTransaction):
 			wait++
-		case !o.held, s.busy, s.local: // left alone: before the hold only long transactions count, and afterwards no idle local session
+		case !o.held, s.busy: // ignored: before new connections are held, only long transactions are waited for
+		case s.local: // ignored: an idle session on the Unix socket
 		case s.connecting && o.heldFor < maxOneShotAge:
 			wait++
 		case s.connecting: // no longer waited for, because it may never log in
