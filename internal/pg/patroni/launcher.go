@@ -17,7 +17,7 @@ import (
 )
 
 // Launcher returns the Python script that starts Patroni, given the path of the configuration file. The script patches Patroni,
-// and refuses to start it if a required patch does not fit. DEVELOPERS.md lists the patches.
+// and refuses to start it if a required patch does not fit. docs/development/patroni-patches.md lists the patches.
 func Launcher() []byte { return assets.PatroniLauncher }
 
 // launcherFiles returns the launcher and its modules, by file name.

@@ -15,14 +15,13 @@ import (
 	"pgha/tests/kit/must"
 )
 
-// The guide's table has the launcher's patches in their order, says which are optional, and names tests that exist.
-func TestGuideListsPatches(t *testing.T) {
-	guide, err := os.ReadFile("../../../DEVELOPERS.md")
+// The page's table has the launcher's patches in their order, says which are optional, and names tests that exist.
+func TestPageListsPatches(t *testing.T) {
+	text, err := os.ReadFile("../../../docs/development/patroni-patches.md")
 	must.Succeed(t, err)
-	_, section, _ := strings.Cut(string(guide), "\n## Patches to Patroni\n")
-	section, _, _ = strings.Cut(section, "\n## ")
+	page := string(text)
 	var rows strings.Builder
-	for _, row := range regexp.MustCompile("(?m)^\\| `(.+?)`( \\(optional\\))? \\|").FindAllStringSubmatch(section, -1) {
+	for _, row := range regexp.MustCompile("(?m)^\\| `(.+?)`( \\(optional\\))? \\|").FindAllStringSubmatch(page, -1) {
 		rows.WriteString(row[1] + row[2] + "\n")
 	}
 	runLauncherScript(t, `
@@ -34,9 +33,9 @@ print('end')
 
 	tests, err := exec.Command("grep", "-rhoE", "--include=*_test.go", `^func Test\w+`, ".", "../../../tests").Output()
 	must.Succeed(t, err)
-	for _, name := range regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(section, -1) {
+	for _, name := range regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(page, -1) {
 		if !slices.Contains(strings.Fields(string(tests)), name) {
-			t.Errorf("the guide names %s, which does not exist", name)
+			t.Errorf("the page names %s, which does not exist", name)
 		}
 	}
 }
