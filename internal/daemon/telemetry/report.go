@@ -167,7 +167,7 @@ func (t *Telemetry) diskConditions() api.Conditions {
 				what = "old data directories remain; if you no longer need them: rm -r " + strings.Join(old, " ")
 			}
 			message := fmt.Sprintf("disk nearly full: %s has %s left of %s", d, config.FormatBytes(free), config.FormatBytes(total))
-			return api.Conditions{api.CodeDiskLow.New(message, what)}
+			return api.Conditions{api.CodeDiskLow.New(message, what).Involving(d)}
 		}
 	}
 	return nil

@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
 
@@ -96,15 +95,12 @@ func decideBackups(o *Observation) verdict {
 	return note("there are no backups: backups are off, and WAL is not archived", "pgha backup on STORE")
 }
 
-// deniedPath finds the path in a permission error, which nodes send only as text. The file may be on the other data node.
-var deniedPath = regexp.MustCompile(`the user postgres is not permitted to [^']*'(/[^']*)'`)
-
 func decideRepository(o *Observation, f *Facts) verdict {
 	if f.Store.Problem == "" {
 		return verdict{}
 	}
-	if match := deniedPath.FindStringSubmatch(f.Store.Problem); match != nil {
-		remedy := "on each data node where postgres does not own this path: chown -h postgres: " + sqladmin.QuoteShell(match[1]) +
+	if path := f.Store.FindDeniedPath(); path != "" {
+		remedy := "on each data node where postgres does not own this path: chown -h postgres: " + sqladmin.QuoteShell(path) +
 			"; the directories above it must admit postgres too"
 		if b := o.backups(); b != nil && strings.HasPrefix(b.Store, "file:") {
 			remedy = "if id -u postgres differs between the data nodes, make it equal (pgha help backups); otherwise, " + remedy

@@ -67,7 +67,7 @@ func tiers(all catalog, lanes int) map[string][]group {
 	concurrent := packages.except(sequentialPackages...).at(unit, integration)
 	predictable := all.only(append([]string{clusterSuites}, sequentialPackages...)...).at(unit, integration)
 	scenarios := all.at(extended).except(slices.Concat(aloneTests, kernelTests, debian12Tests)...)
-	newest := all.only(slices.Concat(faultTests, []string{smokeSuite})...)
+	newest := all.only(slices.Concat(faultTests, []string{smokeSuite, "TestPatchOrder"})...)
 	// Several patches to Patroni apply only to Debian 12's version.
 	oldest := all.only(slices.Concat(faultTests, poolerTests, debian12Tests, []string{"internal/pg/patroni"})...)
 	clusters := group{log: "test-full", tests: all.only(clusterSuites).at(full), parallel: lanes}
