@@ -55,8 +55,8 @@ func (t *Telemetry) newMetrics() (*metrics.Registry, error) {
 func (t *Telemetry) collectNodeMetrics(_ context.Context, a *metrics.Recorder) error {
 	a.Set("pgha_build_info", 1, api.Version, runtime.Version())
 	a.Set("pgha_start_time_seconds", unixSeconds(t.parts.Started))
-	a.Set("pgha_node_info", 1, string(t.Config.Role))
-	a.Set("pgha_join_tokens_active", float64(t.World().Tokens))
+	a.Set("pgha_node_info", 1, string(t.n.Config.Role))
+	a.Set("pgha_join_tokens_active", float64(t.n.World().Tokens))
 	if t.parts.Warmer != nil {
 		a.Set("pgha_cache_warm_ratio", t.parts.Warmer.Ratio())
 	}
@@ -80,21 +80,21 @@ func (t *Telemetry) collectClusterMetrics(ctx context.Context, a *metrics.Record
 	if len(self.Trusted) > 0 {
 		a.Set("pgha_certificate_expiry_timestamp_seconds", unixSeconds(self.Trusted[0].NotAfter), "ca")
 	}
-	if t.Config.Role == cluster.RoleData && self.Postgres.State != node.StatePatroniUnreachable {
+	if t.n.Config.Role == cluster.RoleData && self.Postgres.State != node.StatePatroniUnreachable {
 		a.SetBool("pgha_postgres_pending_restart", self.Postgres.PendingRestart)
 	}
-	if t.Config.Role == cluster.RoleData {
-		rule := t.World().LockoutRule()
+	if t.n.Config.Role == cluster.RoleData {
+		rule := t.n.World().LockoutRule()
 		a.SetBool("pgha_postgres_clients_refused", rule != "", rule)
 		_, blocked := self.Conditions.WriteBlocker()
 		a.SetBool("pgha_postgres_writes_blocked", blocked)
 		a.Set("pgha_postgres_replay_stalled_seconds", float64(self.Postgres.Evidence.ReplayStalled()))
 	}
-	w, reports := t.World(), t.Peers.RecentReports()
+	w, reports := t.n.World(), t.n.Peers.RecentReports()
 	s := api.Status{Health: api.Unknown, Conditions: self.Conditions}
 	if t.parts.SelfFence.CanServe() {
-		reports[t.Config.Name] = self
-		s = health.Evaluate(ctx, t.Node, w, reports).WithFindings()
+		reports[t.n.Config.Name] = self
+		s = health.Evaluate(ctx, t.n, w, reports).WithFindings()
 	}
 	a.SetEnum("pgha_cluster_health", strings.ReplaceAll(s.Health.String(), " ", "_"), "healthy", "degraded", "no_leader", "unknown")
 	active := map[[3]string]float64{} // subjects are unbounded, so they are counted and not made a label
@@ -145,7 +145,7 @@ func (t *Telemetry) collectEtcdMetrics(ctx context.Context, a *metrics.Recorder)
 		return fmt.Errorf("ask etcd: %w", err)
 	}
 	up := map[uint64]bool{st.MemberID: true}
-	for _, r := range t.Peers.RecentReports() {
+	for _, r := range t.n.Peers.RecentReports() {
 		up[r.Etcd.MemberID] = true
 	}
 	voters, learners, votersUp := 0, 0, 0
@@ -174,7 +174,7 @@ func (t *Telemetry) collectFailoverMetrics(ctx context.Context, a *metrics.Recor
 			a.Set("pgha_failovers_total", float64(count), kind)
 		}
 	}
-	for _, f := range t.Failovers(ctx, 1) {
+	for _, f := range t.n.Failovers(ctx, 1) {
 		a.Set("pgha_failover_last_timestamp_seconds", unixSeconds(f.At))
 		for phase, took := range map[string]time.Duration{"detect": f.Detect, "fence": f.Fence,
 			"admit": f.Admit, "promote": f.Promote, "route": f.Route} {
@@ -185,9 +185,9 @@ func (t *Telemetry) collectFailoverMetrics(ctx context.Context, a *metrics.Recor
 }
 
 func (t *Telemetry) collectDiskMetrics(_ context.Context, a *metrics.Recorder) error {
-	disks := map[string][]string{"state": {t.Paths.Lib}}
-	if t.Config.Role == cluster.RoleData {
-		disks["data"] = []string{t.Config.Postgres.DataDir, filepath.Join(t.Config.Postgres.DataDir, "pg_wal")}
+	disks := map[string][]string{"state": {t.n.Paths.Lib}}
+	if t.n.Config.Role == cluster.RoleData {
+		disks["data"] = []string{t.n.Config.Postgres.DataDir, filepath.Join(t.n.Config.Postgres.DataDir, "pg_wal")}
 	}
 	for disk, dirs := range disks {
 		free, size, err := fullestDisk(dirs)
@@ -197,7 +197,7 @@ func (t *Telemetry) collectDiskMetrics(_ context.Context, a *metrics.Recorder) e
 		a.Set("pgha_disk_free_bytes", float64(free), disk)
 		a.Set("pgha_disk_size_bytes", float64(size), disk)
 	}
-	for _, old := range patroni.ListOldData(t.Config.Postgres.DataDir) {
+	for _, old := range patroni.ListOldData(t.n.Config.Postgres.DataDir) {
 		a.Set("pgha_old_data", 1, string(old))
 	}
 	return nil

@@ -49,11 +49,11 @@ func (t *Telemetry) cachedReport(ctx context.Context) api.Recent {
 
 // BuildReport collects this node's state. It needs no quorum and no peer, and returns within a second or two even if a component hangs.
 func (t *Telemetry) BuildReport(ctx context.Context) api.Report {
-	r := api.Report{Name: t.Config.Name, Role: t.Config.Role, Version: api.Version, PID: os.Getpid(), At: time.Now(),
-		StatedAddr: t.Config.Address, Reaches: t.Peers.SteadilyReached(), SeenRepositories: t.LastKnown().Repositories,
-		Started: t.parts.Started, Waiting: t.WaitReason(), Generation: t.Generations().Joined,
-		Conditions: slices.Concat(t.Conditions(), t.diskConditions(), t.jobs.conditions(), t.Findings())}
-	if t.Config.Role == cluster.RoleData {
+	r := api.Report{Name: t.n.Config.Name, Role: t.n.Config.Role, Version: api.Version, PID: os.Getpid(), At: time.Now(),
+		StatedAddr: t.n.Config.Address, Reaches: t.n.Peers.SteadilyReached(), SeenRepositories: t.n.LastKnown().Repositories,
+		Started: t.parts.Started, Waiting: t.n.WaitReason(), Generation: t.n.Generations().Joined,
+		Conditions: slices.Concat(t.n.Conditions(), t.diskConditions(), t.jobs.conditions(), t.n.Findings())}
+	if t.n.Config.Role == cluster.RoleData {
 		t.reportDataNode(ctx, &r)
 	}
 	for _, add := range t.parts.Reports {
@@ -86,7 +86,7 @@ func (t *Telemetry) reportDataNode(ctx context.Context, r *api.Report) {
 			Restarts: st.Restarts, Adopted: st.Adopted, Confinement: st.Confinement,
 		})
 		if st.State == supervisor.Failed || st.State == supervisor.BackingOff {
-			taken := install.PortConflicts(t.Config, st.Name)
+			taken := install.PortConflicts(t.n.Config, st.Name)
 			if len(taken) == 0 {
 				c := api.CodeProcessFailing.New(st.Name+" keeps exiting: "+st.Reason, "pgha logs "+st.Name).About(st.Name)
 				r.Conditions = append(r.Conditions, c.ShownAs(c.Message))
@@ -95,10 +95,10 @@ func (t *Telemetry) reportDataNode(ctx context.Context, r *api.Report) {
 		}
 	}
 	t.parts.Databases.ReportDependencies(r)
-	r.Damage = t.World().Data[r.Name].DamageText()
+	r.Damage = t.n.World().Data[r.Name].DamageText()
 	r.RestartPending = t.parts.Programs.PendingRestarts(ctx)
-	r.Postgres = t.PostgresReport(ctx, t.Config.Address, t.Config.Ports.Patroni)
-	r.Postgres.Work = t.Work(r.Name)
+	r.Postgres = t.n.PostgresReport(ctx, t.n.Config.Address, t.n.Config.Ports.Patroni)
+	r.Postgres.Work = t.n.Work(r.Name)
 	r.DataDir = t.parts.Programs.DataDir(ctx)
 	if !r.DataDir.IsAbsent() { // PostgreSQL's message would hide the cause
 		r.Postgres.Failure = t.parts.Databases.NotRunningReason(r.Postgres)
@@ -110,13 +110,13 @@ func (t *Telemetry) reportDataNode(ctx context.Context, r *api.Report) {
 		p := t.parts.Watcher.Latest()
 		r.Postgres.NotStreaming = p.Kind == postgres.Recovery && !p.Streaming
 		if r.Postgres.NotStreaming || p.Kind == postgres.Starting { // a rewound replica needs WAL before it accepts a connection
-			log := postgres.NewestLogTail(t.Paths.LogFiles().Postgres)
+			log := postgres.NewestLogTail(t.n.Paths.LogFiles().Postgres)
 			r.Postgres.Astray = t.parts.Databases.ExplainStuckReplica(postgres.StuckReplicaReason(log, time.Now()))
 			r.Postgres.StreamError = api.Printable(postgres.StreamError(log, time.Now()))
 		}
 	}
 	if r.Postgres.State == patroni.StartFailed {
-		r.TakenPorts = append(r.TakenPorts, install.PortConflicts(t.Config, "postgres")...)
+		r.TakenPorts = append(r.TakenPorts, install.PortConflicts(t.n.Config, "postgres")...)
 	}
 	for _, taken := range r.TakenPorts {
 		r.Conditions = append(r.Conditions, api.CodePortTaken.New(taken, "stop that program"))
@@ -155,15 +155,15 @@ func withProbe(r api.PostgresReport, p postgres.Probe) api.PostgresReport {
 }
 
 func (t *Telemetry) diskConditions() api.Conditions {
-	dirs := []string{t.Paths.Lib}
-	if t.Config.Role == cluster.RoleData {
-		dirs = []string{t.Config.Postgres.DataDir, t.Paths.Lib} // only the first full one is reported
+	dirs := []string{t.n.Paths.Lib}
+	if t.n.Config.Role == cluster.RoleData {
+		dirs = []string{t.n.Config.Postgres.DataDir, t.n.Paths.Lib} // only the first full one is reported
 	}
 	for _, d := range dirs {
 		free, total, err := host.DiskFree(d)
 		if err == nil && api.IsDiskLow(free, total) {
 			what := "pgha doctor shows what uses the space"
-			if old := deletableOldData(t.Config.Postgres.DataDir); len(old) > 0 && d == t.Config.Postgres.DataDir {
+			if old := deletableOldData(t.n.Config.Postgres.DataDir); len(old) > 0 && d == t.n.Config.Postgres.DataDir {
 				what = "old data directories remain; if you no longer need them: rm -r " + strings.Join(old, " ")
 			}
 			message := fmt.Sprintf("disk nearly full: %s has %s left of %s", d, config.FormatBytes(free), config.FormatBytes(total))
