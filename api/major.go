@@ -86,3 +86,6 @@ func (u *MajorUpgrade) Conditions() Conditions {
 	}
 	return Conditions{CodeMajorUpgrade.New(u.String()+" is in progress", "wait: pgha operation shows its step")}
 }
+
+// Underway reports whether the upgrade or its rollback has yet to bring all nodes to one version. u may be nil.
+func (u *MajorUpgrade) Underway() bool { return u != nil && !u.Done }

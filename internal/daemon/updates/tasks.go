@@ -80,7 +80,7 @@ func (m *Manager) readHostState(ctx context.Context) (hostState, error) {
 	return hostState{
 		Systemd: m.requireSystemd() == nil, KnownOrigins: len(host.LocalSystem().SecurityOrigins) > 0,
 		BootID: id, RebootRequired: apt.IsRebootRequired(), Inhibitor: host.ShutdownInhibitor(ctx),
-		Rebooting: requested != nil && time.Since(*requested) < waitLimit, BackupRunning: m.deps.BackupRunning(),
+		Rebooting: requested != nil && time.Since(*requested) < waitLimit, BackupRunning: m.deps.Backups.IsRunning(),
 	}, nil
 }
 

@@ -20,28 +20,28 @@ import (
 // Authenticate is the reconcile step that keeps a witness from configuring this data node through etcd. After an upgrade from 0.4.0, the
 // primary signs the settings as it finds them. From then on, it undoes unsigned changes.
 func (m *Manager) Authenticate(ctx context.Context, w node.World) error {
-	before := m.Trust()
+	before := m.n.Trust()
 	cfg := m.programs.PatroniConfig(w)
 	var pending map[string]string
 	if !before.Enforced {
 		pending = patroni.ParametersToImport(w.View.Config, cfg)
 	}
-	stated := m.Peers.StatedAddresses()
+	stated := m.n.Peers.StatedAddresses()
 	if stated == nil {
 		stated = map[string]netip.Addr{}
 	}
-	stated[m.Config.Name] = m.Config.Address
+	stated[m.n.Config.Name] = m.n.Config.Address
 	ready := w.ViewFresh && w.SettingsSigned && len(pending) == 0
 	trust, allSign := decideTrust(before, w.Members, stated, ready)
-	m.SetTrust(trust)
+	m.n.SetTrust(trust)
 	if trust.Enforced != before.Enforced || !maps.Equal(trust.Addresses, before.Addresses) {
-		m.Wake() // w was read under the former rule
+		m.n.Wake() // w was read under the former rule
 		return nil
 	}
 	switch {
 	case !w.ViewFresh:
 		return nil
-	case !ready && w.View.Leader == m.Config.Name && (allSign || trust.Enforced):
+	case !ready && w.View.Leader == m.n.Config.Name && (allSign || trust.Enforced):
 		return m.sign(ctx, w, pending)
 	case w.SettingsRejected:
 		return errors.New("no data node wrote the settings in etcd, so this node keeps its own until the primary restores them: " + checkWitness)
@@ -49,7 +49,7 @@ func (m *Manager) Authenticate(ctx context.Context, w node.World) error {
 	if ignored := patroni.IgnoredEntries(w.View.Config, cfg); len(ignored) > 0 {
 		return fmt.Errorf("these entries of Patroni's configuration in etcd have no effect: %s. Set parameters with pgha config set, and remove "+
 			"each entry with patronictl -c %s edit-config -s NAME=null. If you did not add them, %s",
-			api.Clip(fmt.Sprintf("%q", ignored)), m.Paths.PatroniYML(), checkWitness)
+			api.Clip(fmt.Sprintf("%q", ignored)), m.n.Paths.PatroniYML(), checkWitness)
 	}
 	return nil
 }
@@ -85,14 +85,14 @@ func decideTrust(before config.Trust, members []cluster.Member, stated map[strin
 
 // sign stores the settings in effect with their HMAC. It adds the parameters that Patroni will no longer take from its own key.
 func (m *Manager) sign(ctx context.Context, w node.World, imported map[string]string) error {
-	store, err := m.Store()
+	store, err := m.n.Store()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, ops.QuorumTimeout)
 	defer cancel()
 	switch {
-	case m.Trust().Enforced: // the stored text may hide fields that only a later version reads
+	case m.n.Trust().Enforced: // the stored text may hide fields that only a later version reads
 		err = store.PutSettings(ctx, w.Settings, w.SettingsRev)
 	case len(imported) == 0:
 		err = store.SignSettings(ctx, w.SettingsRev)
@@ -108,7 +108,7 @@ func (m *Manager) sign(ctx context.Context, w node.World, imported map[string]st
 		return nil // the other write starts a new pass
 	}
 	if err == nil && w.SettingsRejected {
-		m.Emergency(api.EventConfig, "undid a change of the settings that no data node made", checkWitness)
+		m.n.Emergency(api.EventConfig, "undid a change of the settings that no data node made", checkWitness)
 	}
 	return err
 }

@@ -63,7 +63,7 @@ func (m *Manager) change(ctx context.Context, _ *node.Node, o *ops.Run, r api.Se
 // revertPatroniDrift restores shared parameters that were edited directly in Patroni's configuration, if the request sets them to
 // the value that pgha already has.
 func (m *Manager) revertPatroniDrift(ctx context.Context, o *ops.Run, r api.SettingsRequest) error {
-	w := m.World()
+	w := m.n.World()
 	cfg := m.programs.PatroniConfig(w)
 	values, drifted := patroni.SharedParameters(w.View.Config, cfg)
 	parameters := map[string]any{}
@@ -77,7 +77,7 @@ func (m *Manager) revertPatroniDrift(ctx context.Context, o *ops.Run, r api.Sett
 	if len(parameters) == 0 {
 		return nil
 	}
-	return m.PatroniAt(w, m.Config.Address, m.Config.Ports.Patroni).PatchConfig(ctx,
+	return m.n.PatroniAt(w, m.n.Config.Address, m.n.Config.Ports.Patroni).PatchConfig(ctx,
 		map[string]any{"postgresql": map[string]any{"parameters": parameters}})
 }
 
@@ -98,7 +98,7 @@ func (m *Manager) storeConfig(ctx context.Context, o *ops.Run, r api.SettingsReq
 		if r.Rollback != 0 {
 			lines = append(lines, fmt.Sprintf("(back to before change %d)", r.Rollback))
 		}
-		store, err := m.Store()
+		store, err := m.n.Store()
 		if err != nil {
 			return nil, cluster.SettingsChange{}, err
 		}
@@ -112,8 +112,8 @@ func (m *Manager) storeConfig(ctx context.Context, o *ops.Run, r api.SettingsReq
 		for _, line := range lines {
 			o.Report("%s", line)
 		}
-		m.Event(api.EventConfig, "", o.Actor(), "change %d of the settings: %s", change.ID, strings.Join(lines, "; "))
-		m.Wake()
+		m.n.Event(api.EventConfig, "", o.Actor(), "change %d of the settings: %s", change.ID, strings.Join(lines, "; "))
+		m.n.Wake()
 		p.storedRev = rev
 		return p, change, nil
 	}
@@ -165,7 +165,7 @@ func (p *plan) outageReason(states map[string]api.SettingsState, rev int64, time
 func (m *Manager) describePendingNodes(states map[string]api.SettingsState, p *plan, result *api.SettingsResult, rev int64) string {
 	var missing []string
 	result.Taken, result.Silent, result.Pending = nil, nil, nil
-	for _, name := range m.DataNodes() {
+	for _, name := range m.n.DataNodes() {
 		s, ok := states[name]
 		if !ok {
 			result.Silent = append(result.Silent, name)
@@ -257,7 +257,7 @@ func mayNeverMatch(row api.PostgresSetting, wanted string) bool {
 
 // pendingDynamicConfig explains why Patroni's dynamic configuration does not match the settings yet, or returns "".
 func (m *Manager) pendingDynamicConfig() string {
-	w := m.World()
+	w := m.n.World()
 	if !w.ViewFresh || w.View.Config == nil {
 		return "it cannot be read now"
 	}
@@ -287,7 +287,7 @@ func (m *Manager) rollBack(ctx context.Context, o *ops.Run, p *plan, c cluster.S
 	defer cancel()
 	after := p.next
 	after.Change = c.ID
-	store, err := m.Store()
+	store, err := m.n.Store()
 	if err != nil {
 		return fmt.Errorf("%s; the rollback failed: %w", reason, err)
 	}
@@ -297,8 +297,8 @@ func (m *Manager) rollBack(ctx context.Context, o *ops.Run, p *plan, c cluster.S
 	if err != nil {
 		return fmt.Errorf("%s; the rollback failed: %w", reason, err)
 	}
-	m.Event(api.EventConfig, "", api.ActorPgha, "change %d of the settings rolls back change %d: %s", undo.ID, c.ID, reason)
-	m.Wake()
+	m.n.Event(api.EventConfig, "", api.ActorPgha, "change %d of the settings rolls back change %d: %s", undo.ID, c.ID, reason)
+	m.n.Wake()
 	o.IfAborted("the settings are as before (change %d rolled back change %d)", undo.ID, c.ID)
 	return &cluster.Error{Code: cluster.CodeBadRequest, Message: reason}
 }
@@ -307,7 +307,7 @@ func (m *Manager) configHistoryHandler(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
 	defer cancel()
 	h, err := func() (h api.SettingsHistory, err error) {
-		store, err := m.Store()
+		store, err := m.n.Store()
 		if err != nil {
 			return h, err
 		}
@@ -348,7 +348,7 @@ func (m *Manager) preparePoolers(ctx context.Context, o *ops.Run, p *plan) error
 		return nil
 	}
 	o.Report("preparing PgBouncer on the data nodes")
-	for name, a := range PreparePoolerTask.RunOnAll(ctx, m.Node, node.None{}) {
+	for name, a := range PreparePoolerTask.RunOnAll(ctx, m.n, node.None{}) {
 		var refusal *cluster.Error
 		if errors.As(a.Err, &refusal) {
 			return refusal

@@ -17,8 +17,8 @@ func (m *Manager) Feature() ops.Feature {
 			node.Operator.Allow("POST /v1/config/plan", m.configPlanHandler),
 		},
 		Tasks: func() {
-			registerFloatingTasks(m.Node)
-			PreparePoolerTask.Register(m.Node, node.Action(m.programs.PreparePooler))
+			registerFloatingTasks(m.n)
+			PreparePoolerTask.Register(m.n, node.Action(m.programs.PreparePooler))
 		},
 	}
 }

@@ -62,17 +62,17 @@ func (m *Manager) checkFloating(ctx context.Context, p *plan) error {
 	if len(added) == 0 {
 		return nil
 	}
-	members := m.World().Members
+	members := m.n.World().Members
 	if i := slices.IndexFunc(members, func(member cluster.Member) bool { return slices.Contains(added, member.Addr) }); i >= 0 {
 		return fmt.Errorf("%s is the address of %s: choose a free address", members[i].Addr, members[i].Name)
 	}
-	results := checkFloatingTask.RunOnAll(ctx, m.Node, floatingCheck{p.next.Floating, p.before.Floating})
+	results := checkFloatingTask.RunOnAll(ctx, m.n, floatingCheck{p.next.Floating, p.before.Floating})
 	var err error
-	p.floating, err = decideFloatingChecks(m.Config.Name, added, members, results)
+	p.floating, err = decideFloatingChecks(m.n.Config.Name, added, members, results)
 	if err != nil {
 		return err
 	}
-	for _, cert := range m.Report(ctx).Certs {
+	for _, cert := range m.n.Report(ctx).Certs {
 		if len(cert.Hosts) > 0 {
 			p.Warnings = append(p.Warnings, "pgha cannot add the floating address to the installed server certificate: "+
 				"clients must connect to "+strings.Join(cert.Hosts, " or ")+", so point DNS at the address")
@@ -127,13 +127,13 @@ func (m *Manager) tryFloating(ctx context.Context, o *ops.Run, p *plan) error {
 	var r api.Report
 	var primary cluster.Member
 	for start := time.Now(); ; {
-		w := m.World()
+		w := m.n.World()
 		i := slices.IndexFunc(w.Members, func(member cluster.Member) bool { return member.Name == w.View.Leader })
 		if i < 0 || slices.Equal(p.before.Floating, p.next.Floating) {
 			return nil
 		}
 		primary = w.Members[i]
-		r, _ = m.FetchReport(ctx, primary) // retried
+		r, _ = m.n.FetchReport(ctx, primary) // retried
 		a, held := p.floating[primary.Name], r.Floating.Address
 		failure := fmt.Sprintf("%s did not take %s", primary.Name, a)
 		if r.Floating.Held && !slices.Contains(p.next.Floating, held) {
@@ -149,11 +149,11 @@ func (m *Manager) tryFloating(ctx context.Context, o *ops.Run, p *plan) error {
 	}
 	o.Report("%s holds %s", primary.Name, r.Floating.Address)
 	health := netip.AddrPortFrom(r.Floating.Address, primary.Ports.Health)
-	for _, member := range m.World().Members {
+	for _, member := range m.n.World().Members {
 		if r.Floating.Hook || member.Name == primary.Name || p.floating[member.Name] != r.Floating.Address {
 			continue
 		}
-		if _, err := dialFloatingTask.RunOn(ctx, m.Node, member, floatingDial{health}); err != nil {
+		if _, err := dialFloatingTask.RunOn(ctx, m.n, member, floatingDial{health}); err != nil {
 			return fmt.Errorf("%s cannot reach the floating address (%w): allow it in the network's IP filter or port security, "+
 				"or use a load balancer", member.Name, err)
 		}

@@ -44,7 +44,7 @@ func (m *Manager) configuredLibraries(ctx context.Context, s cluster.Settings, n
 		}
 	}
 	s.Nodes = nil
-	results := programs.TrySettings(ctx, m.Node, programs.SettingsTrial{Settings: s, Names: []string{config.PreloadParameter}})
+	results := programs.TrySettings(ctx, m.n, programs.SettingsTrial{Settings: s, Names: []string{config.PreloadParameter}})
 	for _, name := range slices.Sorted(maps.Keys(results)) {
 		if value, ok := results[name].Value.Values[config.PreloadParameter]; ok {
 			return value, nil

@@ -37,7 +37,7 @@ type plan struct {
 
 // planConfig computes the changes of a request and validates them on the affected nodes.
 func (m *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*plan, error) {
-	store, err := m.Store()
+	store, err := m.n.Store()
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func (m *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 	if err != nil {
 		return nil, err
 	}
-	w := m.World()
+	w := m.n.World()
 	backups := m.programs.PatroniConfig(w).Archive != ""
 	archives := backups && (w.Backups == nil || !w.Backups.Default) // default backups yield to another archiver
 	if req.Rollback != 0 && archives || req.Document != "" && backups {
@@ -73,7 +73,7 @@ func (m *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 	}
 	if req.Rollback == 0 {
 		added := slices.DeleteFunc(slices.Clone(p.next.HBA), func(r string) bool { return slices.Contains(before.HBA, r) })
-		if err := cmp.Or(patroni.CheckHBAAddresses(added, m.World().DataAddrs()),
+		if err := cmp.Or(patroni.CheckHBAAddresses(added, m.n.World().DataAddrs()),
 			patroni.CheckHBAShadowing(p.next.HBA, added)); err != nil {
 			return nil, config.BadRequest(err)
 		}
@@ -82,7 +82,7 @@ func (m *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 	if err := m.checkNodes(p); err != nil {
 		return nil, config.BadRequest(err)
 	}
-	if err := config.CheckLockoutRisk(before, p.next, node.MemberNames(m.World().Members)); err != nil {
+	if err := config.CheckLockoutRisk(before, p.next, node.MemberNames(m.n.World().Members)); err != nil {
 		return nil, config.BadRequest(err)
 	}
 	if len(p.Diff) == 0 {
@@ -101,7 +101,7 @@ func (m *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 		return p, config.BadRequest(err)
 	}
 	m.warnOfHostEvents(p)
-	warnOfUpdateWindow(p, m.World())
+	warnOfUpdateWindow(p, m.n.World())
 	if err := m.checkFloating(ctx, p); err != nil {
 		return nil, config.BadRequest(err)
 	}
@@ -160,11 +160,11 @@ func findChange(history []cluster.SettingsChange, id int64) (cluster.SettingsCha
 
 // checkNodes refuses settings for unknown nodes.
 func (m *Manager) checkNodes(p *plan) error {
-	data := m.DataNodes()
+	data := m.n.DataNodes()
 	for _, d := range p.Diff {
 		switch {
 		case d.Node == "" || d.New == "" || slices.Contains(data, d.Node):
-		case strings.HasPrefix(d.Key, config.FirewallPrefix) && slices.Contains(node.MemberNames(m.World().Members), d.Node):
+		case strings.HasPrefix(d.Key, config.FirewallPrefix) && slices.Contains(node.MemberNames(m.n.World().Members), d.Node):
 			// a witness has a firewall too
 		default:
 			return fmt.Errorf("there is no data node %q: use one of %s", d.Node, strings.Join(data, ", "))
@@ -216,7 +216,7 @@ func (m *Manager) checkParameters(ctx context.Context, p *plan) error {
 	}
 	names = p.triedParameters(states) // in PostgreSQL's spelling
 	trial := programs.SettingsTrial{Settings: p.next, Names: names}
-	results := programs.TrySettings(ctx, m.Node, trial)
+	results := programs.TrySettings(ctx, m.n, trial)
 	p.wanted = map[string]map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(results)) {
 		a := results[name]
@@ -383,7 +383,7 @@ func (m *Manager) configPlanHandler(w http.ResponseWriter, r *http.Request) {
 	err := api.Read(w, r, &req)
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the trial run outlasts the read timeout
 	if err == nil {
-		err = m.RequireDataNode("has no PostgreSQL to ask")
+		err = m.n.RequireDataNode("has no PostgreSQL to ask")
 	}
 	var p *plan
 	if err == nil {

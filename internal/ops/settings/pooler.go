@@ -26,7 +26,7 @@ func (m *Manager) warnOfTransactionPooling(ctx context.Context, p *plan) {
 	if p.next.Pooler != string(pgbouncer.Transaction) || p.before.Pooler == p.next.Pooler {
 		return
 	}
-	results := programs.PoolerVersionTask.RunOnAll(ctx, m.Node, node.None{})
+	results := programs.PoolerVersionTask.RunOnAll(ctx, m.n, node.None{})
 	var versions []string
 	for _, name := range slices.Sorted(maps.Keys(results)) {
 		versions = append(versions, results[name].Value) // empty if the node is down, or runs a pgha without this task
@@ -52,7 +52,7 @@ const reservedConnections = 15
 // checkPoolSize compares the pools of one user with max_connections, whichever of them changes. The default size only gets a warning,
 // because earlier versions accepted it with any limit.
 func (m *Manager) checkPoolSize(ctx context.Context, p *plan) error {
-	w := m.World()
+	w := m.n.World()
 	keys := []string{"pool_size", "pooler", config.ParameterPrefix + "max_connections"}
 	if p.next.PoolSize == 0 && p.next.Pooler != string(pgbouncer.Transaction) ||
 		!slices.ContainsFunc(p.Diff, func(d config.Diff) bool { return slices.Contains(keys, strings.ToLower(d.Key)) }) {
@@ -61,7 +61,7 @@ func (m *Manager) checkPoolSize(ctx context.Context, p *plan) error {
 	w.Settings = p.next
 	cfg := m.programs.PatroniConfig(w)
 	shared, _ := patroni.SharedParameters(patroni.PatchedDynamic(w.View.Config, cfg), cfg)
-	size, nodes := cmp.Or(p.next.PoolSize, cluster.DefaultPoolSize), len(m.DataNodes())
+	size, nodes := cmp.Or(p.next.PoolSize, cluster.DefaultPoolSize), len(m.n.DataNodes())
 	needed := size*nodes + reservedConnections
 	tooLow := func(limit string) bool {
 		n, err := strconv.Atoi(limit)

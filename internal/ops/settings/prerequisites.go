@@ -19,7 +19,7 @@ func (m *Manager) checkDirectPort(ctx context.Context, p *plan) error {
 	if port == 0 || port == p.before.DirectPort {
 		return nil
 	}
-	results := programs.CheckDirectPortTask.RunOnAll(ctx, m.Node, programs.DirectPortRequest{Port: port})
+	results := programs.CheckDirectPortTask.RunOnAll(ctx, m.n, programs.DirectPortRequest{Port: port})
 	for _, name := range slices.Sorted(maps.Keys(results)) {
 		var refusal *cluster.Error
 		if err := results[name].Err; errors.As(err, &refusal) {
@@ -36,8 +36,8 @@ func (m *Manager) warnOfHostEvents(p *plan) {
 	if p.next.HostEvents == "" || p.next.HostEvents == p.before.HostEvents {
 		return
 	}
-	if _, err := azure.FindMetadata(m.Paths.Etc); err != nil {
-		p.Warnings = append(p.Warnings, "host_events has no effect on "+m.Config.Name+": "+err.Error())
+	if _, err := azure.FindMetadata(m.n.Paths.Etc); err != nil {
+		p.Warnings = append(p.Warnings, "host_events has no effect on "+m.n.Config.Name+": "+err.Error())
 	}
 }
 

@@ -12,13 +12,13 @@ import (
 
 // Manager reads the cluster's settings and, on a data node, changes them.
 type Manager struct {
-	*node.Node
+	n        *node.Node
 	programs *programs.Manager
 }
 
 // New returns the component that changes settings. programs is nil on a witness.
 func New(n *node.Node, programs *programs.Manager) *Manager {
-	return &Manager{Node: n, programs: programs}
+	return &Manager{n: n, programs: programs}
 }
 
 func (m *Manager) planChange(ctx context.Context, _ *node.Node, req api.SettingsRequest) (api.Plan, error) {
@@ -32,7 +32,7 @@ func (m *Manager) planChange(ctx context.Context, _ *node.Node, req api.Settings
 // nodeStates returns the settings state of each reachable data node.
 func (m *Manager) nodeStates(ctx context.Context) map[string]api.SettingsState {
 	out := map[string]api.SettingsState{}
-	for name, a := range programs.SettingsStateTask.RunOnAll(ctx, m.Node, node.None{}) {
+	for name, a := range programs.SettingsStateTask.RunOnAll(ctx, m.n, node.None{}) {
 		if a.Err == nil {
 			out[name] = a.Value
 		}

@@ -19,7 +19,7 @@ const queryTimeout = 5 * time.Second
 // view returns the stored cluster settings and the data nodes' effective PostgreSQL parameters. A witness knows only the stored settings.
 func (m *Manager) view(ctx context.Context) (api.SettingsView, error) {
 	var v api.SettingsView
-	store, err := m.Store()
+	store, err := m.n.Store()
 	if err != nil {
 		return v, err
 	}
@@ -27,14 +27,14 @@ func (m *Manager) view(ctx context.Context) (api.SettingsView, error) {
 	if err != nil {
 		return v, err
 	}
-	v.Rev, v.Nodes = rev, m.DataNodes()
+	v.Rev, v.Nodes = rev, m.n.DataNodes()
 	v.Values = config.ClusterValues(s)
-	if m.Config.Role != cluster.RoleData {
+	if m.n.Config.Role != cluster.RoleData {
 		v.Values = append(v.Values, config.StoredValues(s)...)
 		return v, nil
 	}
 	states := m.nodeStates(ctx)
-	for _, name := range m.DataNodes() {
+	for _, name := range m.n.DataNodes() {
 		if _, ok := states[name]; !ok {
 			v.Silent = append(v.Silent, name)
 		}
@@ -136,7 +136,7 @@ func (m *Manager) configDocumentHandler(w http.ResponseWriter, r *http.Request) 
 	ctx, cancel := context.WithTimeout(r.Context(), 3*queryTimeout)
 	defer cancel()
 	d, err := func() (d api.SettingsDocument, err error) {
-		store, err := m.Store()
+		store, err := m.n.Store()
 		if err != nil {
 			return d, err
 		}

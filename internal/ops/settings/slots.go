@@ -46,7 +46,7 @@ func checkLogicalSlotConflict(node string, before, next, logical []string) error
 // checkSlots refuses slots named like a member, and warns that slots removed from the settings are not dropped.
 func (m *Manager) checkSlots(p *plan) error {
 	for _, slot := range p.next.Slots {
-		for _, member := range m.World().Members {
+		for _, member := range m.n.World().Members {
 			if patroni.SlotName(member.Name) == slot {
 				return fmt.Errorf("slot %s belongs to the node %s: choose another name", slot, member.Name)
 			}

@@ -60,7 +60,7 @@ func proxyRow(s api.Status, m api.MemberStatus) row {
 // isBypassing reports whether the node's kernel takes new connections past HAProxy.
 func isBypassing(s api.Status, m api.MemberStatus) bool {
 	serves := m.Name == s.Leader && s.Gate != nil && s.Gate.Owner == m.Name && s.Gate.Open
-	paused := s.Restoring != nil || s.Major != nil && !s.Major.Done
+	paused := s.Restoring != nil || s.Major.Underway()
 	return s.Bypass && serves && !paused && !s.Conditions.On(m.Name).Has(api.CodeBypass)
 }
 
