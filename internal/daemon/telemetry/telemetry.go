@@ -53,7 +53,6 @@ type Parts struct {
 
 // Telemetry observes one node.
 type Telemetry struct {
-	*node.Node
 	n     *node.Node
 	parts Parts
 
@@ -69,7 +68,7 @@ type Telemetry struct {
 }
 
 // New returns the telemetry of n. Call [Telemetry.Attach] before its first use.
-func New(n *node.Node) *Telemetry { return &Telemetry{Node: n, n: n, pids: map[string]int{}} }
+func New(n *node.Node) *Telemetry { return &Telemetry{n: n, pids: map[string]int{}} }
 
 // Attach names the components, some of which need the Telemetry when they are created.
 func (t *Telemetry) Attach(parts Parts) { t.parts = parts }
