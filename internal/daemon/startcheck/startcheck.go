@@ -24,6 +24,7 @@ import (
 	"pgha/internal/node/install"
 	"pgha/internal/node/programs"
 	"pgha/internal/ops"
+	"pgha/internal/ops/backup"
 	"pgha/internal/pg/postgres"
 )
 
@@ -50,6 +51,7 @@ type Deps struct {
 	Programs *programs.Manager
 	Watcher  *postgres.Watcher
 	Postgres pgdata.Reader
+	Backups  *backup.Manager
 	// ReadArchived returns a file of the WAL archive.
 	ReadArchived func(ctx context.Context, name string) ([]byte, error)
 }

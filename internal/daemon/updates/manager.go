@@ -32,11 +32,10 @@ const KeyRun = "updates"
 
 // Deps holds the parts of the daemon that a Manager uses.
 type Deps struct {
-	Foreground    bool              // no service manager supervises the daemon
-	Binary        string            // path of the installed pgha
-	Programs      *programs.Manager // nil on a witness
-	Backups       *backup.Manager
-	BackupRunning func() bool
+	Foreground bool              // no service manager supervises the daemon
+	Binary     string            // path of the installed pgha
+	Programs   *programs.Manager // nil on a witness
+	Backups    *backup.Manager
 }
 
 // Manager runs one node's part of rolling updates and reboots.

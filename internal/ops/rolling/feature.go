@@ -11,15 +11,22 @@ import (
 	"pgha/internal/ops"
 	"pgha/internal/ops/integrity"
 	"pgha/internal/pg/datacheck"
+	"pgha/internal/pg/postgres"
 )
 
-// Feature declares the work on one node at a time. local is nil on a witness. primaryTimeline returns 0 unless this node is the primary.
+// Feature declares the work on one node at a time. local and watcher are nil on a witness.
 func Feature(
-	n *node.Node, local *programs.Manager, user pgdata.Reader, runner *ops.Runner, primaryTimeline func() int, backups ListBackups,
+	n *node.Node, local *programs.Manager, user pgdata.Reader, runner *ops.Runner, watcher *postgres.Watcher, backups ListBackups,
 ) ops.Feature {
 	repair := repairer{listBackups: backups}
 	reinitSpec := ops.Implement(api.OpReinit, stopsPostgres, planReinit, reinit)
 	repairSpec := ops.Implement(api.OpRecoverData, stopsPostgres, repair.plan, repair.run)
+	primaryTimeline := func() int { // 0 unless this node admits writers
+		if !n.AdmitsWriters() {
+			return 0
+		}
+		return watcher.Latest().Timeline
+	}
 	ahead := &aheadWatch{n: n, primaryTimeline: primaryTimeline}
 	return ops.Feature{
 		Operations: []ops.Spec{
