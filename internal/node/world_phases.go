@@ -3,8 +3,8 @@ package node
 // This file defines what the phases of an in-place restore and of a major upgrade mean to the rest of the daemon. Other packages ask
 // these questions, and read World.Restoring and World.Major only to describe the operation.
 
-// MajorPhaseCopy is the phase of a major upgrade in which the new version serves while the replicas copy its data.
-const MajorPhaseCopy = "copy"
+// majorPhaseCopy is the phase of a major upgrade in which the new version serves while the replicas copy its data.
+const majorPhaseCopy = "copy"
 
 // RestoreUnfinished reports whether an in-place restore or its undo is in any phase. Clients are served in the first and the last one.
 func (w World) RestoreUnfinished() bool { return w.Restoring != nil }
@@ -27,7 +27,7 @@ func (w World) MajorUpgradeUnfinished() bool { return w.Major != nil }
 
 // MajorUpgradeUnderway reports whether a major upgrade or its rollback has yet to bring all nodes to one version. Clients are served in
 // some of these phases.
-func (w World) MajorUpgradeUnderway() bool { return w.MajorUpgradeUnfinished() && !w.Major.Done }
+func (w World) MajorUpgradeUnderway() bool { return w.Major.Underway() }
 
 // MajorUpgradeHoldsClients reports whether a major upgrade or its rollback has stopped one version, and the other does not serve yet.
 func (w World) MajorUpgradeHoldsClients() bool { return w.MajorUpgradeUnfinished() && !w.Major.Serves }
@@ -46,5 +46,5 @@ func (w World) ArchiveSettled() bool {
 	if w.RestoreUnfinished() {
 		return false
 	}
-	return !w.MajorUpgradeUnderway() || w.Major.Phase == MajorPhaseCopy
+	return !w.MajorUpgradeUnderway() || w.Major.Phase == majorPhaseCopy
 }

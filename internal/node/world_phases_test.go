@@ -53,7 +53,8 @@ func TestQuestionsAboutPhases(t *testing.T) {
 		{"pg_upgrade runs", upgrade(api.MajorUpgrade{Phase: "link"}), upgradeHolds},
 		{"the new version starts", upgrade(api.MajorUpgrade{Phase: "start"}), upgradeHolds},
 		{"the replicas copy the new version", upgrade(api.MajorUpgrade{Phase: "copy", Serves: true}), upgrading + "ArchiveSettled"},
-		{"the old data is kept", upgrade(api.MajorUpgrade{Phase: "kept", Serves: true, Done: true}), "MajorUpgradeUnfinished ArchiveSettled"},
+		{"the old data is kept", upgrade(api.MajorUpgrade{Phase: "kept", Serves: true, Done: true}),
+			"MajorUpgradeUnfinished ArchiveSettled"},
 
 		{"a rollback prepares", upgrade(api.MajorUpgrade{Phase: "turn", Back: true, Serves: true}), upgrading},
 		{"a rollback stops all nodes", upgrade(api.MajorUpgrade{Phase: "leave", Back: true}), upgradeHolds},

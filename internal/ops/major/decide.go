@@ -209,7 +209,8 @@ func decideFinish(state upgradeState, serving string, data api.DataState) error 
 		return cluster.Errorf(cluster.CodeConflict, "the data of PostgreSQL %d is kept, because without a primary that of %d cannot be "+
 			"checked: follow pgha status, and then repeat the command", state.From, state.To)
 	}
-	return datasafety.Decide(datasafety.Facts{Occasion: datasafety.Cleanup, Node: state.RollbackNode, Primary: serving, PrimaryData: data}).Refusal()
+	facts := datasafety.Facts{Occasion: datasafety.Cleanup, Node: state.RollbackNode, Primary: serving, PrimaryData: data}
+	return datasafety.Decide(facts).Refusal()
 }
 
 // decideRollback refuses a rollback if a node could not clone the old data. The holder of [decideHolder] also retains the new version's
