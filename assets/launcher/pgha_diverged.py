@@ -1,10 +1,9 @@
 """Proves from the WAL that a diverged node has no commit that the primary lacks. Whatever cannot be read proves nothing."""
 import os
 import subprocess
-from pathlib import Path
 from typing import Any
 
-from pgha_wal import CHECKPOINT_BYTES, read_history, segment_start, waldump_command
+from pgha_wal import CHECKPOINT_BYTES, read_history, segment_files, segment_start, timeline_of, waldump_command
 
 # Earlier versions of pg_rewind take a standby's timeline from its last checkpoint, which may precede its promotion.
 FIRST_WITH_RECOVERY_TIMELINE = 160000
@@ -52,8 +51,8 @@ def primary_has_no_commits(server: Any, timeline: int, fork: int, shutdown: int)
 
 def standby_has_no_commits(server: Any, timeline: int, fork: int, replayed: int) -> bool:
     """Whether no transaction ended after the fork. A standby may have more WAL than it has replayed, also on a later timeline."""
-    segments = [path.name for path in Path(server.wal_dir).glob('[0-9A-F]' * 24)]
-    if not segments or int(max(segments)[:8], 16) > timeline:
+    segments = [path.name for path in segment_files(server.wal_dir)]
+    if not segments or timeline_of(max(segments)) > timeline:
         return False
     if replayed > fork and not no_commits_between(server, timeline, fork, replayed):
         return False

@@ -6,7 +6,6 @@ written yet, and this node's segments from before the fork.
 import contextlib
 import logging
 import os
-import re
 import shutil
 from importlib import import_module
 from pathlib import Path
@@ -14,17 +13,16 @@ from typing import Any, Iterator
 
 from pgha_diverged import has_same_ancestors, segment_size
 from pgha_relay import relay
-from pgha_wal import parse_lsn, read_history, segment_start
+from pgha_wal import is_segment_name, parse_lsn, read_history, segment_start, timeline_of
 
 logger = logging.getLogger(__name__)
 
 PAGE = 8192
-SEGMENT = re.compile('[0-9A-F]{24}')
 
 
 def is_common(name: str, size: int, history: list[Any], timeline: int) -> bool:
     """Whether a segment of a node on this timeline lies entirely in the primary's history."""
-    return any(int(name[:8], 16) == line[0] <= timeline and segment_start(name, size) + size <= line[1] for line in history)
+    return any(timeline_of(name) == line[0] <= timeline and segment_start(name, size) + size <= line[1] for line in history)
 
 
 def require_same_ancestors(wal_dir: str, history: list[Any], timeline: int) -> None:
@@ -38,7 +36,7 @@ def choose_segments(rewind: Any, source: dict[str, Any], timeline: int, size: in
     options = '-c statement_timeout=5000 -c search_path=pg_catalog'
     with connection.get_connection_cursor(connect_timeout=3, options=options, **source) as cursor:
         for path in Path(rewind._postgresql.wal_dir).iterdir():
-            if not (SEGMENT.fullmatch(path.name) and is_common(path.name, size, rewind.primary_history, timeline)):
+            if not (is_segment_name(path.name) and is_common(path.name, size, rewind.primary_history, timeline)):
                 continue
             # The first and the last page reveal a recycled or incomplete file.
             cursor.execute('SELECT pg_catalog.pg_read_binary_file(%s, start, %s, true) FROM (VALUES (0), (%s)) AS pages (start)',
@@ -48,7 +46,7 @@ def choose_segments(rewind: Any, source: dict[str, Any], timeline: int, size: in
                        for row, start in zip(cursor.fetchall(), (0, size - PAGE))):
                     kept.append(path.name)
         cursor.execute("SELECT name, pg_catalog.pg_current_wal_insert_lsn() FROM pg_catalog.pg_ls_dir('pg_wal', true, false) AS name")
-        return kept, [name for name, end in cursor.fetchall() if SEGMENT.fullmatch(name) and segment_start(name, size) > parse_lsn(end)]
+        return kept, [name for name, end in cursor.fetchall() if is_segment_name(name) and segment_start(name, size) > parse_lsn(end)]
 
 
 def links_directory(server: Any) -> Path:

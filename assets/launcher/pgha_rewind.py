@@ -15,7 +15,7 @@ from pgha_durable import fsync
 from pgha_reuse import links_directory, rewind_with_reuse, rewind_without_reuse
 from pgha_timeline import rule
 from pgha_transfer import report
-from pgha_wal import has_hole, read_history
+from pgha_wal import has_hole, read_history, timeline_files
 from pgha_walsender import is_refused_login
 
 logger = logging.getLogger(__name__)
@@ -154,8 +154,8 @@ def delete_aside(aside: str) -> None:
         fsync(Path(aside, 'global'))
     for location in tablespaces(aside):
         shutil.rmtree(location)
-    for segment in Path(aside, 'pg_wal').glob('[0-9A-F]' * 8 + '*'):
-        segment.unlink()
+    for path in timeline_files(str(Path(aside, 'pg_wal'))):
+        path.unlink()
     shutil.rmtree(aside)
 
 

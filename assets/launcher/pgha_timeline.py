@@ -9,11 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from pgha_durable import write_file
+from pgha_wal import HISTORY_PLACEHOLDER, history_files, history_name, timeline_of
 
 logger = logging.getLogger(__name__)
-
-# The same text as pgdata.TimelinePlaceholder.
-PLACEHOLDER = b'# the number of this timeline is taken\n'
 
 
 def rule(ha: Any, name: str) -> int:
@@ -25,35 +23,30 @@ def rule(ha: Any, name: str) -> int:
     return value if isinstance(value, int) else 0
 
 
-def history_files(wal_dir: str) -> list[Path]:
-    """Returns the newest first."""
-    return sorted(Path(wal_dir).glob('[0-9A-F]' * 8 + '.history'), reverse=True)
-
-
 def reserve(wal_dir: str, current: int, first_free: int) -> None:
     for timeline in range(current + 1, first_free):
-        path = Path(wal_dir, '%08X.history' % timeline)
+        path = Path(wal_dir, history_name(timeline))
         if not path.exists():
-            write_file(path, PLACEHOLDER)
+            write_file(path, HISTORY_PLACEHOLDER)
 
 
 def complete_history(wal_dir: str) -> None:
     """Writes the files below the newest history file that a base backup omits. A standby on an earlier timeline needs them all."""
-    newest = next((path for path in history_files(wal_dir) if path.read_bytes() not in (PLACEHOLDER, b'')), None)
+    newest = next((path for path in history_files(wal_dir) if path.read_bytes() not in (HISTORY_PLACEHOLDER, b'')), None)
     if not newest:
         return
     entries = [line for line in newest.read_bytes().splitlines(keepends=True) if line[:1].isdigit()]
     ancestors = {int(line.split()[0]): b''.join(entries[:i]) for i, line in enumerate(entries)}
-    for timeline in range(2, int(newest.stem, 16)):
-        path = Path(wal_dir, '%08X.history' % timeline)
+    for timeline in range(2, timeline_of(newest.name)):
+        path = Path(wal_dir, history_name(timeline))
         if not path.exists():
-            write_file(path, ancestors.get(timeline) or PLACEHOLDER)
+            write_file(path, ancestors.get(timeline) or HISTORY_PLACEHOLDER)
 
 
 def release_unused(wal_dir: str) -> None:
     """Removes the placeholders of an interrupted promotion. PostgreSQL would take the last one as its recovery target, and not start."""
     for path in history_files(wal_dir):
-        if path.read_bytes() not in (PLACEHOLDER, b''):
+        if path.read_bytes() not in (HISTORY_PLACEHOLDER, b''):
             return
         path.unlink()
 
@@ -77,7 +70,7 @@ def install() -> None:
             logger.warning('pgha: cannot complete the timeline history files: %r', e)
         first_free = getattr(self, 'first_free_timeline', 0)
         try:
-            if first_free and not any(int(path.stem, 16) >= first_free for path in history_files(self.wal_dir)):
+            if first_free and not any(timeline_of(path.name) >= first_free for path in history_files(self.wal_dir)):
                 reserve(self.wal_dir, self.pg_control_timeline() or 1, first_free)
         except OSError as e:
             logger.error('pgha: cannot skip to timeline %d: %r', first_free, e)

@@ -5,6 +5,7 @@ starts. PostgreSQL does not load that file, and tries to delete it under a name 
 skips the PREPARE record. This module deletes such files before each start, as older versions of PostgreSQL do themselves.
 
 A restore runs this file as a program, with PostgreSQL's directory of programs and the data directory as arguments.
+patroni.TwoPhaseScript must therefore list each pgha module that is imported at the top.
 """
 import logging
 import os
@@ -15,6 +16,8 @@ import tempfile
 from importlib import import_module
 from pathlib import Path
 from typing import Any, Optional
+
+from pgha_wal import format_lsn, format_padded_lsn, parse_lsn, segment_files, segment_name, segment_start, timeline_of
 
 logger = logging.getLogger(__name__)
 
@@ -52,10 +55,12 @@ class StoppedServer:
             raise UnknownCheckpoint((done.stderr or done.stdout).strip() or '%s exited with status %d' % (program, done.returncode))
         return done.stdout
 
-    def provide_segment(self, name: str, target: Path) -> None:
-        """Takes a WAL segment from pg_wal, or else from the archive."""
+    def provide_segment(self, target: Path, segment_size: int) -> None:
+        """Takes the WAL segment with the name of target from pg_wal, or else from the archive."""
+        name = target.name
         # The segment in which a timeline ends may exist only under the name of its successor.
-        local = sorted(path for path in self.data_dir.glob('pg_wal/????????' + name[8:]) if path.name >= name)
+        local = [path for path in segment_files(str(self.data_dir / 'pg_wal'))
+                 if segment_start(path.name, segment_size) == segment_start(name, segment_size) and path.name >= name]
         if local:
             target.symlink_to(local[0])
             return
@@ -73,9 +78,8 @@ class StoppedServer:
         # Backups and rewinds skip names with this prefix.
         with tempfile.TemporaryDirectory(prefix='pgsql_tmp.', dir=self.data_dir) as directory:
             def dump_with(segment: int) -> str:
-                name = '%08X%08X%08X' % (timeline, *divmod(segment, (1 << 32) // segment_size))
-                self.provide_segment(name, Path(directory, name))
-                return self.run('pg_waldump', '-p', directory, '-t', str(timeline), '-s', '%X/%X' % divmod(lsn, 1 << 32), '-n', '1')
+                self.provide_segment(Path(directory, segment_name(timeline, segment * segment_size, segment_size)), segment_size)
+                return self.run('pg_waldump', '-p', directory, '-t', str(timeline), '-s', format_lsn(lsn), '-n', '1')
 
             first, offset = divmod(lsn, segment_size)
             try:
@@ -94,11 +98,11 @@ class StoppedServer:
             epoch, xid = require_match(r"^Latest checkpoint's NextXID: +(\d+):(\d+)$", control, 'pg_control')
             return int(epoch), int(xid)
         size, = require_match(r'^Bytes per WAL segment: +([1-9]\d*)$', control, 'pg_control')
-        start = require_match(r'\(file ([0-9A-F]{8})\w+\)\nCHECKPOINT LOCATION: ([0-9A-F]+)/([0-9A-F]+)$', label, 'backup_label')
-        timeline, high, low = (int(number, 16) for number in start)
-        record = self.describe_record(timeline, high << 32 | low, int(size))
-        pattern = r'lsn: %X/%08X, .*CHECKPOINT_.*; tli %d;.*; xid (\d+):(\d+);' % (high, low, timeline)
-        epoch, xid = require_match(pattern, record, 'the WAL at %X/%X' % (high, low))
+        segment, location = require_match(r'\(file ([0-9A-F]{24})\)\nCHECKPOINT LOCATION: ([0-9A-F]+/[0-9A-F]+)$', label, 'backup_label')
+        timeline, checkpoint = timeline_of(segment), parse_lsn(location)
+        record = self.describe_record(timeline, checkpoint, int(size))
+        pattern = r'lsn: %s, .*CHECKPOINT_.*; tli %d;.*; xid (\d+):(\d+);' % (format_padded_lsn(checkpoint), timeline)
+        epoch, xid = require_match(pattern, record, 'the WAL at %s' % format_lsn(checkpoint))
         return int(epoch), int(xid)
 
     def delete_replayed_state(self) -> None:

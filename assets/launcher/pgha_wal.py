@@ -1,5 +1,12 @@
-"""Finds out before a crash recovery whether it would reach the acknowledged commits. It ends at the first unreadable record."""
+"""Parses and formats WAL positions and file names for all other modules, and checks the WAL before a crash recovery.
+
+The first part corresponds to the Go package wal, and that package's testdata/names.json tests both. The second part finds out whether
+a crash recovery would reach the acknowledged commits, because the recovery itself ends at the first unreadable record.
+
+A restore loads this module without the launcher: patroni.TwoPhaseScript must list each pgha module that it imports.
+"""
 import logging
+import re
 import struct
 from importlib import import_module
 from pathlib import Path
@@ -8,6 +15,11 @@ from typing import Any
 from pgha_durable import fsync
 
 logger = logging.getLogger(__name__)
+
+SEGMENT_NAME = re.compile('[0-9A-F]{24}')
+HISTORY_NAME = re.compile(r'[0-9A-F]{8}\.history')
+# The content of a history file that only reserves its timeline number.
+HISTORY_PLACEHOLDER = b'# the number of this timeline is taken\n'
 
 PAGE_BYTES = 8192
 # The size of a checkpoint record. pg_waldump fails if its end position is the start of the first record on a page.
@@ -19,15 +31,6 @@ ADDRESS_OFFSET = 8
 HOLE_MARKER = 'pgsql_tmp.wal-hole'
 
 
-def hole_marker(server: Any) -> Path:
-    return Path(str(server.data_dir), HOLE_MARKER)
-
-
-def has_hole(server: Any) -> bool:
-    """Whether recovery has ended amid the WAL. The data may then have later changes, which neither replay nor pg_rewind undoes."""
-    return hole_marker(server).exists()
-
-
 def parse_lsn(text: str) -> int:
     high, low = text.split('/')
     return int(high, 16) << 32 | int(low, 16)
@@ -37,10 +40,52 @@ def format_lsn(lsn: int) -> str:
     return '%X/%X' % divmod(lsn, 1 << 32)
 
 
+def format_padded_lsn(lsn: int) -> str:
+    """Returns a position as pg_waldump prints it, such as 0/03000050."""
+    return '%X/%08X' % divmod(lsn, 1 << 32)
+
+
+def is_segment_name(name: str) -> bool:
+    return bool(SEGMENT_NAME.fullmatch(name))
+
+
+def segment_name(timeline: int, lsn: int, segment_bytes: int) -> str:
+    """Returns the name of the segment that contains a position."""
+    return '%08X%08X%08X' % (timeline, lsn >> 32, lsn % (1 << 32) // segment_bytes)
+
+
+def segment_start(name: str, segment_bytes: int) -> int:
+    return (int(name[8:16], 16) << 32) + int(name[16:], 16) * segment_bytes
+
+
+def history_name(timeline: int) -> str:
+    return '%08X.history' % timeline
+
+
+def timeline_of(name: str) -> int:
+    """Returns the timeline in the name of a segment or a history file."""
+    return int(name[:8], 16)
+
+
+def timeline_files(wal_dir: str) -> list[Path]:
+    """Returns the files whose names begin with a timeline: segments, history files, and those that end in .partial or .backup."""
+    return sorted(Path(wal_dir).glob('[0-9A-F]' * 8 + '*'))
+
+
+def segment_files(wal_dir: str) -> list[Path]:
+    """Returns the segments in a directory, ordered by timeline and then by position."""
+    return [path for path in timeline_files(wal_dir) if is_segment_name(path.name)]
+
+
+def history_files(wal_dir: str) -> list[Path]:
+    """Returns the history files in a directory, the newest first."""
+    return [path for path in reversed(timeline_files(wal_dir)) if HISTORY_NAME.fullmatch(path.name)]
+
+
 def read_history(wal_dir: str, timeline: int) -> list[Any]:
     """Returns the lines of a timeline's history file, or none if it cannot be read."""
     try:
-        text = Path(wal_dir, '%08X.history' % timeline).read_text(errors='replace')
+        text = Path(wal_dir, history_name(timeline)).read_text(errors='replace')
     except OSError:
         return []
     return list(import_module('patroni.postgresql.misc').parse_history(text))
@@ -52,12 +97,13 @@ def promotion_point(server: Any, timeline: int) -> int:
     return int(lines[-1][1]) if lines else 0
 
 
-def segment_name(timeline: int, lsn: int, segment_bytes: int) -> str:
-    return '%08X%08X%08X' % (timeline, lsn >> 32, lsn % (1 << 32) // segment_bytes)
+def hole_marker(server: Any) -> Path:
+    return Path(str(server.data_dir), HOLE_MARKER)
 
 
-def segment_start(name: str, segment_bytes: int) -> int:
-    return (int(name[8:16], 16) << 32) + int(name[16:], 16) * segment_bytes
+def has_hole(server: Any) -> bool:
+    """Whether recovery has ended amid the WAL. The data may then have later changes, which neither replay nor pg_rewind undoes."""
+    return hole_marker(server).exists()
 
 
 def waldump_command(server: Any, timeline: int, start: int, end: int, segment_bytes: int) -> list[str]:
@@ -69,7 +115,8 @@ def waldump_command(server: Any, timeline: int, start: int, end: int, segment_by
 def is_readable(server: Any, timeline: int, start: int, end: int, segment_bytes: int) -> bool:
     if end % PAGE_BYTES <= LONG_HEADER_BYTES:  # pg_waldump fails if it is to end before the first record of a page
         end -= end % PAGE_BYTES
-    if end <= start or end % PAGE_BYTES == 0 and end - start <= CHECKPOINT_BYTES:  # or within the first record that it reads
+    ends_in_first_record = end % PAGE_BYTES == 0 and end - start <= CHECKPOINT_BYTES  # pg_waldump fails then too
+    if end <= start or ends_in_first_record:
         return True
     return bool(server.cancellable.call(waldump_command(server, timeline, start, end, segment_bytes) + ['-q']) == 0)
 

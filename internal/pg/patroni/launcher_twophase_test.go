@@ -3,7 +3,9 @@
 package patroni
 
 import (
+	"bytes"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -53,4 +55,26 @@ print('checked')
 
 func TestOnlyReplayedStateFilesAreDeleted(t *testing.T) {
 	runLauncherScript(t, stateFileDecisions, "\nchecked\n")
+}
+
+// A restore runs the script without the launcher's files. The backup_label makes it read the checkpoint from the WAL.
+func TestTwoPhaseScriptRunsOnItsOwn(t *testing.T) {
+	const older, newer = "0000000000000003", "000000000FFFFFFF" // than the checkpoint
+	s := pgserver.Start(t)
+	backup := filepath.Join(s.Dir, "backup")
+	s.Run(t, "pg_basebackup", "--no-sync", "--checkpoint=fast", "-D", backup)
+	for _, name := range []string{older, newer} {
+		must.Succeed(t, os.WriteFile(filepath.Join(backup, "pg_twophase", name), nil, 0o600))
+	}
+	python, args, err := Interpreter("/usr/bin/patroni")
+	must.Succeed(t, err)
+	cmd := s.Command(t.Context(), python, append(args, "-I", "-", s.BinDir, backup)...)
+	cmd.Stdin = bytes.NewReader(TwoPhaseScript())
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	left, err := os.ReadDir(filepath.Join(backup, "pg_twophase"))
+	if err != nil || len(left) != 1 || left[0].Name() != older {
+		t.Errorf("pg_twophase has %v, want only %s: %v", left, older, err)
+	}
 }

@@ -4,9 +4,11 @@ package patroni
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"testing"
 
+	"pgha/tests/kit/must"
 	"pgha/tests/kit/pgserver"
 )
 
@@ -67,4 +69,10 @@ func TestLauncherReadsAllWALBeforeCrashRecovery(t *testing.T) {
 		"\nlate hole recovers: False False hole: True\n",
 		"\nrolled back recovers: False False hole: False\n",
 		"\ntorn tail recovers: True True hole: False\n")
+}
+
+func TestLauncherAgreesOnWALNames(t *testing.T) {
+	script, err := os.ReadFile("testdata/wal_names.py")
+	must.Succeed(t, err)
+	runLauncherScript(t, string(script), "checked\n")
 }
