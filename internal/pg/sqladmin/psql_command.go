@@ -17,6 +17,14 @@ func PsqlCommand(database, sql string) string {
 	return "pgha psql -d " + QuoteReadably(database) + " -c " + QuoteReadably(sql)
 }
 
+// QuoteShell quotes a name for a shell if necessary.
+func QuoteShell(s string) string {
+	if newNamePattern.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
+
 // QuoteReadably is like [QuoteShell], but prefers double quotes around a text that contains single ones.
 func QuoteReadably(text string) string {
 	if !strings.Contains(text, "'") || strings.ContainsAny(text, "\"$`\\!") {
