@@ -18,10 +18,11 @@ type NewUser struct {
 	Database string
 	// ReadOnly grants only read access to Database.
 	ReadOnly bool
-	// ActsAs makes this a further login of that user, in whose name its sessions work.
+	// ActsAs, if set, makes the role a further login of that user: it has its own password, but its sessions work as that user.
 	ActsAs string
 	// Monitor grants pg_monitor, and CONNECT on all databases.
-	Monitor  bool
+	Monitor bool
+	// CreateDB allows the user to create databases.
 	CreateDB bool
 }
 
@@ -51,7 +52,7 @@ func CanCreateUser(ctx context.Context, dial Dial, u NewUser) error {
 	return dial.withConn(ctx, maintenanceDB, func(conn *pgx.Conn) error { return checkRoleNameFree(ctx, conn, u.Name) })
 }
 
-// checkNewUser runs the checks that do not depend on existing roles.
+// checkNewUser runs all checks except that for a free name, which createUser makes inside its transaction.
 func checkNewUser(ctx context.Context, dial Dial, u NewUser) error {
 	if err := errors.Join(CheckNewRole(u.Name), checkVerifier(u.Verifier)); err != nil {
 		return &Refusal{err.Error()}
@@ -83,6 +84,7 @@ func checkRoleNameFree(ctx context.Context, conn *pgx.Conn, name string) error {
 	return nil
 }
 
+// checkDatabaseUsable returns a [Refusal] unless name is an application's database that accepts connections.
 func checkDatabaseUsable(ctx context.Context, dial Dial, name string) error {
 	if err := checkDatabase(name); err != nil {
 		return &Refusal{err.Error()}
@@ -105,7 +107,7 @@ func checkDatabaseUsable(ctx context.Context, dial Dial, name string) error {
 	})
 }
 
-// createUser runs in a transaction.
+// createUser creates the role and its grants. conn must be in a transaction, and connected to u.Database if that is set.
 func createUser(ctx context.Context, conn *pgx.Conn, u NewUser) error {
 	if err := checkRoleNameFree(ctx, conn, u.Name); err != nil {
 		return err
@@ -123,7 +125,7 @@ func createUser(ctx context.Context, conn *pgx.Conn, u NewUser) error {
 	}
 	err := execAll(ctx, conn, sql...)
 	if err == nil && u.Monitor {
-		err = ExecListed(ctx, conn, admitMonitorsSQL+"rolname = $1", u.Name)
+		err = ExecListed(ctx, conn, admitMonitorsSQL+"rolname = $1", u.Name) // grants CONNECT on all databases
 	}
 	if err == nil && u.ActsAs != "" {
 		err = actAs(ctx, conn, u)

@@ -42,7 +42,7 @@ func CheckLDAPUser(ctx context.Context, dial Dial, u NewUser) (exists bool, err 
 	switch {
 	case !exists && !errors.As(err, new(*Refusal)):
 		return false, err
-	case exists && (r.superuser || !r.login):
+	case exists && (r.superuser || !r.canLogIn):
 		return true, refuse("%q is a superuser or a group role, which never logs in through LDAP: choose another name", u.Name)
 	case exists && (u.Database != "" || u.ReadOnly):
 		return true, refuse("user %q already exists and keeps its privileges: omit --db and --read-only", u.Name)

@@ -14,7 +14,7 @@ import (
 // maxOwnedShown limits the objects that a refusal lists.
 const maxOwnedShown = 5
 
-// dependentDatabases lists the databases with objects that depend on a role.
+// dependentDatabases lists the databases with objects that depend on a role, except the database postgres.
 func dependentDatabases(ctx context.Context, conn *pgx.Conn, oid uint32) ([]string, error) {
 	names, err := queryStrings(ctx, conn, `
 SELECT DISTINCT d.datname::text FROM pg_shdepend s JOIN pg_database d ON d.oid = s.dbid
@@ -24,6 +24,16 @@ WHERE s.refclassid = 'pg_authid'::regclass AND s.refobjid = $1 AND d.datname <> 
 	}
 	return names, nil
 }
+
+// ownedObjectsSQL describes the objects that the role $1 owns in the current database. Objects that all databases share (dbid 0) are
+// listed only in the database postgres. Default privileges and user mappings are excluded although the role owns them: REASSIGN OWNED
+// leaves them, and DROP OWNED removes them.
+const ownedObjectsSQL = `
+SELECT pg_describe_object(classid, objid, objsubid) FROM pg_shdepend
+WHERE refclassid = 'pg_authid'::regclass AND refobjid = $1 AND deptype = 'o'
+  AND classid NOT IN ('pg_default_acl'::regclass, 'pg_user_mapping'::regclass)
+  AND (dbid = (SELECT oid FROM pg_database WHERE datname = current_database()) OR (dbid = 0 AND current_database() = 'postgres'))
+ORDER BY 1`
 
 // checkOwnsNothing refuses a role that owns objects, and explains how to reassign them.
 func checkOwnsNothing(ctx context.Context, conn *pgx.Conn, dial Dial, name string, oid uint32) error {
@@ -35,18 +45,11 @@ func checkOwnsNothing(ctx context.Context, conn *pgx.Conn, dial Dial, name strin
 	for _, d := range append([]string{maintenanceDB}, databases...) {
 		var objects []string
 		err := dial.withConn(ctx, d, func(conn *pgx.Conn) (err error) {
-			// Shared objects are listed from the first database only. Default privileges and user mappings are excluded although
-			// the role owns them: REASSIGN OWNED leaves them, and DROP OWNED removes them.
-			objects, err = queryStrings(ctx, conn, `
-SELECT pg_describe_object(classid, objid, objsubid) FROM pg_shdepend
-WHERE refclassid = 'pg_authid'::regclass AND refobjid = $1 AND deptype = 'o'
-  AND classid NOT IN ('pg_default_acl'::regclass, 'pg_user_mapping'::regclass)
-  AND (dbid = (SELECT oid FROM pg_database WHERE datname = current_database()) OR dbid = 0 AND current_database() = 'postgres')
-ORDER BY 1`, oid)
+			objects, err = queryStrings(ctx, conn, ownedObjectsSQL, oid)
 			return err
 		})
 		if pgsession.IsGone(err) {
-			err = cmp.Or(checkDatabaseUsable(ctx, dial, d), err) // it names the remedy
+			err = cmp.Or(checkDatabaseUsable(ctx, dial, d), err) // its refusal tells the operator what to do about the database
 		}
 		if err != nil {
 			return fmt.Errorf("find objects that the user owns in database %s: %w", d, err)

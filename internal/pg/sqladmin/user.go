@@ -9,22 +9,33 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// role is a row of pg_roles.
+// role describes a role of the server. acts_as.go explains further logins.
 type role struct {
-	oid              uint32
-	login, superuser bool
-	actsAs           string   // the user of which this is a further login
-	logins           []string // its own further logins
+	oid           uint32
+	canLogIn      bool
+	superuser     bool
+	actsAs        string   // the user of which this role is a further login, or ""
+	furtherLogins []string // the logins that act as this role
 }
 
-// canLogInSQL is a condition on a row of pg_authid. It is false after [DropUser] has removed only the login.
+// canLogInSQL is a condition on a row of pg_authid. It is false after [DropUser] has removed only the login, which leaves a
+// connection limit of 0 and no password.
 const canLogInSQL = "(rolcanlogin AND (rolconnlimit <> 0 OR rolpassword IS NOT NULL))"
 
+// roleSQL selects the fields of [role] for the role named $1.
+const roleSQL = withActing + `
+SELECT oid,
+	` + canLogInSQL + ` AS can_log_in,
+	rolsuper,
+	coalesce((SELECT target FROM acting WHERE login = rolname), '') AS acts_as,
+	ARRAY(SELECT login FROM acting WHERE target = rolname ORDER BY login) AS further_logins
+FROM pg_authid
+WHERE rolname = $1`
+
+// lookupRole returns a [Refusal] if the role does not exist.
 func lookupRole(ctx context.Context, conn *pgx.Conn, name string) (role, error) {
 	var r role
-	err := conn.QueryRow(ctx, "WITH "+actingLogins+` SELECT oid, `+canLogInSQL+`, rolsuper,
-		coalesce((SELECT target FROM acting WHERE login = rolname), ''), ARRAY(SELECT login FROM acting WHERE target = rolname ORDER BY 1)
-		FROM pg_authid WHERE rolname = $1`, name).Scan(&r.oid, &r.login, &r.superuser, &r.actsAs, &r.logins)
+	err := conn.QueryRow(ctx, roleSQL, name).Scan(&r.oid, &r.canLogIn, &r.superuser, &r.actsAs, &r.furtherLogins)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return r, refuse("there is no user %q: see pgha user list, or create it with pgha user create %s", name, name)
 	}
@@ -65,10 +76,10 @@ func withLoginRole(ctx context.Context, dial Dial, name string, do func(*pgx.Con
 		if err != nil {
 			return err
 		}
-		if !r.login && len(r.logins) > 0 {
-			return refuse("%q has no login of its own: use %s", name, strings.Join(r.logins, " or "))
+		if !r.canLogIn && len(r.furtherLogins) > 0 {
+			return refuse("%q has no login of its own: use %s", name, strings.Join(r.furtherLogins, " or "))
 		}
-		if !r.login {
+		if !r.canLogIn {
 			return refuse("%q is a group role and cannot log in", name)
 		}
 		return do(conn)
