@@ -1,0 +1,147 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+)
+
+// decideMove returns the reason to refuse a site move to this node, or "".
+func decideMove(o moveObservation) string {
+	w, local := o.world, o.reports[o.self.Name].Postgres
+	switch {
+	case o.outOfService != "":
+		return o.outOfService
+	case !cluster.HasSites(w.Members):
+		return "the cluster has only one site: add a node in another with pgha token create --site NAME"
+	case o.from == o.self.SiteName():
+		return fmt.Sprintf("site %s is active already (pgha status): to move to another site, run the command on a data node there", o.from)
+	case w.Restoring != nil && (o.isPlanned() || !w.Restoring.Serves):
+		return w.Restoring.What + " has not finished: finish it first (pgha status)"
+	case w.Major != nil && (o.isPlanned() || !w.Major.Serves):
+		return "a major upgrade is in progress, or can still be rolled back: finish it first (pgha status)"
+	case local.Role == "" && o.isPlanned(): // after a boot, PostgreSQL waits for etcd, which only a forced move brings back
+		return "PostgreSQL on this node is not a running replica" + api.Paren(cmp.Or(local.Failure, local.State)) +
+			": a rewind or a new copy ends without help; repeat when pgha status shows this node as a replica"
+	case local.Role == "" && o.databaseProblem != "":
+		return o.databaseProblem
+	case o.isPlanned():
+		return decidePlannedMove(o)
+	}
+	return decideForcedMove(o)
+}
+
+func decidePlannedMove(o moveObservation) string {
+	w, local := o.world, o.reports[o.self.Name]
+	for _, m := range w.Members {
+		if _, answers := o.reports[m.Name]; !answers {
+			return fmt.Sprintf("%s does not answer, and a planned move needs all members: start it, or run pgha member remove %s", m.Name, m.Name)
+		}
+	}
+	if err := node.RequireOneVersion(w.Members); err != nil {
+		return err.Error()
+	}
+	for _, l := range local.Lacks {
+		if l.Fails != "" {
+			return o.self.Name + " " + l.Fails + ": pgha doctor names the package to install"
+		}
+	}
+	switch {
+	case local.Postgres.Astray != "":
+		return "this node cannot follow the primary" + api.Paren(local.Postgres.Astray) + ": pgha reinit " + o.self.Name
+	case w.Data[o.self.Name].IsDamaged():
+		return "the data on this node is damaged: " + api.RepairCommand
+	case o.self.Maintenance != nil:
+		return "this node is in maintenance: pgha maintenance leave " + o.self.Name
+	case w.View.Paused:
+		return "automatic failover is paused, so no replica can be promoted: pgha resume"
+	case w.Settings.Strict && len(w.DataNodesIn(o.self.SiteName())) < 2:
+		return fmt.Sprintf("in strict mode all writes would wait, because site %s has only one data node: add another, or %s",
+			o.self.SiteName(), node.DisableStrictHint)
+	}
+	return ""
+}
+
+// decideForcedMove never infers from silence that a site is lost; the operator declares that.
+func decideForcedMove(o moveObservation) string {
+	if len(o.alive) > 0 && o.hasNewestData {
+		return fmt.Sprintf("site %s has no primary and lacks commits that this node has, but %s: "+
+			"run systemctl stop pgha on its data nodes, then repeat", o.from, strings.Join(o.alive, "; "))
+	}
+	if len(o.alive) > 0 {
+		return fmt.Sprintf("site %s has no usable primary, but %s: wait if a promotion is in progress (pgha status there); "+
+			"otherwise repair that site, or stop its data nodes. Then repeat", o.from, strings.Join(o.alive, "; "))
+	}
+	local := o.reports[o.self.Name].Postgres
+	hasQuorum := o.quorum
+	for _, m := range o.world.Members {
+		r := o.reports[m.Name]
+		hasQuorum = hasQuorum || r.Etcd.HasLeader && !r.Etcd.Learner
+		switch p := r.Postgres; {
+		case m.Site != o.self.Site || p.Role == "" || p.Astray != "":
+		case local.Role == "":
+			return "PostgreSQL is running on " + m.Name + ", but not on this node: run the command there"
+		case p.SystemID == local.SystemID && p.LSN > local.LSN:
+			return fmt.Sprintf("%s has %s more WAL than this node: run the command there", m.Name, config.FormatBytes(p.LSN-local.LSN))
+		}
+	}
+	switch oldMember := findMemberWithoutGenerationRule(o.world.Members); {
+	case hasQuorum && o.from == o.world.Settings.ActiveSite():
+		return fmt.Sprintf("site %s still has an etcd quorum, so its primary may be running: repair the link to it, "+
+			"or stop its nodes and repeat", o.from)
+	case oldMember != nil:
+		return fmt.Sprintf("%s runs pgha %s, which may not give way to a forced move. If site %s is lost for good, power off "+
+			"all other members and run here: pgha recover quorum --allow-data-loss", oldMember.Name, oldMember.Version, o.from)
+	case !o.allowLoss && !o.isLossless():
+		return fmt.Sprintf("site %s does not answer. %s %s To continue and accept the loss: --allow-data-loss",
+			o.from, o.lossText(time.Now()), o.twoWritersText())
+	}
+	return decideRepository(o.repository, o.choice)
+}
+
+// findMemberWithoutGenerationRule returns a member whose version ignores nodes that it does not know, and believes the removals
+// of a replaced generation. It returns nil if there is none.
+func findMemberWithoutGenerationRule(members []cluster.Member) *cluster.Member {
+	for _, m := range members {
+		if order, ok := node.CompareVersions(m.Version, "v0.4.0"); ok && order < 0 && m.Version != api.Version {
+			return &m
+		}
+	}
+	return nil
+}
+
+// lossText states which commits a forced move may lose.
+func (o moveObservation) lossText(now time.Time) string {
+	switch commits := o.repository.correct(o.coverage); {
+	case o.isLossless():
+		return fmt.Sprintf("%s was the last primary and has every acknowledged commit. No node of site %s could take over.", o.self.Name, o.from)
+	case o.wasLastPrimary() && !commits.Complete:
+		return fmt.Sprintf("%s was the last primary, but commits may be lost: %s.", o.self.Name, commits.Text)
+	case o.wasLastPrimary():
+		return fmt.Sprintf("%s was the primary and has every commit until it lost its quorum. If a node of site %s has taken over since, "+
+			"the commits of that node are lost.", o.self.Name, o.from)
+	}
+	text := fmt.Sprintf("The recovery point of %s is unknown, so commits of any age may be lost", o.self.Name)
+	if at := o.reports[o.self.Name].RecoveryPoint; !at.IsZero() {
+		text = fmt.Sprintf("%s has every commit acknowledged before %s (%s ago). Commits from then until site %s stopped may be lost",
+			o.self.Name, at.Local().Format("2006-01-02 15:04:05 MST"), api.Age(now.Sub(at)), o.from)
+	}
+	if o.lacks > 0 {
+		text += ", at least " + config.FormatBytes(o.lacks) + " of WAL"
+	}
+	return text + "."
+}
+
+func (o moveObservation) twoWritersText() string {
+	if o.isLossless() {
+		return fmt.Sprintf("Do not continue if an operator has promoted a node in site %s since.", o.from)
+	}
+	return fmt.Sprintf("If only the link has failed, site %s keeps accepting writes until it learns of the move: stop its applications first.",
+		o.from)
+}
