@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,7 +15,8 @@ import (
 
 // decideMove returns the reason to refuse a site move to this node, or "".
 func decideMove(o moveObservation) string {
-	w, local := o.world, o.reports[o.self.Name].Postgres
+	w, local := o.world, o.localPostgres()
+	postgresAnswers := local.Role != ""
 	switch {
 	case o.outOfService != "":
 		return o.outOfService
@@ -22,14 +24,14 @@ func decideMove(o moveObservation) string {
 		return "the cluster has only one site: add a node in another with pgha token create --site NAME"
 	case o.from == o.self.SiteName():
 		return fmt.Sprintf("site %s is active already (pgha status): to move to another site, run the command on a data node there", o.from)
-	case w.Restoring != nil && (o.isPlanned() || !w.Restoring.Serves):
+	case w.RestoreHoldsClients() || (o.isPlanned() && w.RestoreUnfinished()):
 		return w.Restoring.What + " has not finished: finish it first (pgha status)"
-	case w.Major != nil && (o.isPlanned() || !w.Major.Serves):
+	case w.MajorUpgradeHoldsClients() || (o.isPlanned() && w.MajorUpgradeUnfinished()):
 		return "a major upgrade is in progress, or can still be rolled back: finish it first (pgha status)"
-	case local.Role == "" && o.isPlanned(): // after a boot, PostgreSQL waits for etcd, which only a forced move brings back
+	case !postgresAnswers && o.isPlanned(): // a forced move goes on: after a boot, PostgreSQL waits for the etcd that it brings back
 		return "PostgreSQL on this node is not a running replica" + api.Paren(cmp.Or(local.Failure, local.State)) +
 			": a rewind or a new copy ends without help; repeat when pgha status shows this node as a replica"
-	case local.Role == "" && o.databaseProblem != "":
+	case !postgresAnswers && o.databaseProblem != "":
 		return o.databaseProblem
 	case o.isPlanned():
 		return decidePlannedMove(o)
@@ -37,6 +39,7 @@ func decideMove(o moveObservation) string {
 	return decideForcedMove(o)
 }
 
+// decidePlannedMove returns the reason to refuse a move in which the primary takes part, or "".
 func decidePlannedMove(o moveObservation) string {
 	w, local := o.world, o.reports[o.self.Name]
 	for _, m := range w.Members {
@@ -47,9 +50,9 @@ func decidePlannedMove(o moveObservation) string {
 	if err := node.RequireOneVersion(w.Members); err != nil {
 		return err.Error()
 	}
-	for _, l := range local.Lacks {
-		if l.Fails != "" {
-			return o.self.Name + " " + l.Fails + ": pgha doctor names the package to install"
+	for _, missingSoftware := range local.Lacks {
+		if missingSoftware.Fails != "" {
+			return o.self.Name + " " + missingSoftware.Fails + ": pgha doctor names the package to install"
 		}
 	}
 	switch {
@@ -68,31 +71,24 @@ func decidePlannedMove(o moveObservation) string {
 	return ""
 }
 
-// decideForcedMove never infers from silence that a site is lost; the operator declares that.
+// decideForcedMove returns the reason to refuse a move without the primary, or "". Silence does not prove that the old site is lost,
+// so the operator must declare that with --allow-data-loss, unless nothing can be lost.
 func decideForcedMove(o moveObservation) string {
-	if len(o.alive) > 0 && o.hasNewestData {
-		return fmt.Sprintf("site %s has no primary and lacks commits that this node has, but %s: "+
-			"run systemctl stop pgha on its data nodes, then repeat", o.from, strings.Join(o.alive, "; "))
-	}
-	if len(o.alive) > 0 {
-		return fmt.Sprintf("site %s has no usable primary, but %s: wait if a promotion is in progress (pgha status there); "+
-			"otherwise repair that site, or stop its data nodes. Then repeat", o.from, strings.Join(o.alive, "; "))
-	}
-	local := o.reports[o.self.Name].Postgres
-	hasQuorum := o.quorum
-	for _, m := range o.world.Members {
-		r := o.reports[m.Name]
-		hasQuorum = hasQuorum || r.Etcd.HasLeader && !r.Etcd.Learner
-		switch p := r.Postgres; {
-		case m.Site != o.self.Site || p.Role == "" || p.Astray != "":
-		case local.Role == "":
-			return "PostgreSQL is running on " + m.Name + ", but not on this node: run the command there"
-		case p.SystemID == local.SystemID && p.LSN > local.LSN:
-			return fmt.Sprintf("%s has %s more WAL than this node: run the command there", m.Name, config.FormatBytes(p.LSN-local.LSN))
+	if o.oldSiteAnswers() {
+		signs := strings.Join(o.signsOfLife, "; ")
+		if o.hasNewestData {
+			return fmt.Sprintf("site %s has no primary and lacks commits that this node has, but %s: "+
+				"run systemctl stop pgha on its data nodes, then repeat", o.from, signs)
 		}
+		return fmt.Sprintf("site %s has no usable primary, but %s: wait if a promotion is in progress (pgha status there); "+
+			"otherwise repair that site, or stop its data nodes. Then repeat", o.from, signs)
 	}
-	switch oldMember := findMemberWithoutGenerationRule(o.world.Members); {
-	case hasQuorum && o.from == o.world.Settings.ActiveSite():
+	if refusal := decideBetterNodeInSite(o); refusal != "" {
+		return refusal
+	}
+	oldMember := findMemberWithoutGenerationRule(o.world.Members)
+	switch {
+	case anyMemberHasQuorum(o) && o.from == o.world.Settings.ActiveSite():
 		return fmt.Sprintf("site %s still has an etcd quorum, so its primary may be running: repair the link to it, "+
 			"or stop its nodes and repeat", o.from)
 	case oldMember != nil:
@@ -105,11 +101,41 @@ func decideForcedMove(o moveObservation) string {
 	return decideRepository(o.repository, o.choice)
 }
 
-// findMemberWithoutGenerationRule returns a member whose version ignores nodes that it does not know, and believes the removals
-// of a replaced generation. It returns nil if there is none.
+// decideBetterNodeInSite returns a refusal if another node of this node's site would be the better primary, or "".
+func decideBetterNodeInSite(o moveObservation) string {
+	local := o.localPostgres()
+	for _, m := range o.world.Members {
+		theirs := o.reports[m.Name].Postgres
+		isUsable := theirs.Role != "" && theirs.Astray == "" // it answers, and could follow the old primary
+		if m.Site != o.self.Site || !isUsable {
+			continue
+		}
+		if local.Role == "" {
+			return "PostgreSQL is running on " + m.Name + ", but not on this node: run the command there"
+		}
+		if theirs.SystemID == local.SystemID && theirs.LSN > local.LSN {
+			return fmt.Sprintf("%s has %s more WAL than this node: run the command there", m.Name, config.FormatBytes(theirs.LSN-local.LSN))
+		}
+	}
+	return ""
+}
+
+// anyMemberHasQuorum reports whether this node or a member that answers sees an etcd quorum.
+func anyMemberHasQuorum(o moveObservation) bool {
+	return o.quorum || slices.ContainsFunc(o.world.Members, func(m cluster.Member) bool {
+		etcd := o.reports[m.Name].Etcd
+		return etcd.HasLeader && !etcd.Learner // a learner still reports a leader that it has lost
+	})
+}
+
+// findMemberWithoutGenerationRule returns a member that runs a pgha before 0.4.0, or nil. Such a member may not stop serving when it
+// meets the new generation that a forced move starts: it ignores nodes that it does not know, and believes the removals of a
+// replaced generation.
 func findMemberWithoutGenerationRule(members []cluster.Member) *cluster.Member {
 	for _, m := range members {
-		if order, ok := node.CompareVersions(m.Version, "v0.4.0"); ok && order < 0 && m.Version != api.Version {
+		order, isComparable := node.CompareVersions(m.Version, "v0.4.0")
+		isThisBuild := m.Version == api.Version // it has the rule, whatever its version is called
+		if isComparable && order < 0 && !isThisBuild {
 			return &m
 		}
 	}
@@ -118,7 +144,8 @@ func findMemberWithoutGenerationRule(members []cluster.Member) *cluster.Member {
 
 // lossText states which commits a forced move may lose.
 func (o moveObservation) lossText(now time.Time) string {
-	switch commits := o.repository.correct(o.coverage); {
+	commits := o.repository.correct(o.coverage) // this node's records, corrected by what the backup repository shows
+	switch {
 	case o.isLossless():
 		return fmt.Sprintf("%s was the last primary and has every acknowledged commit. No node of site %s could take over.", o.self.Name, o.from)
 	case o.wasLastPrimary() && !commits.Complete:
@@ -132,12 +159,13 @@ func (o moveObservation) lossText(now time.Time) string {
 		text = fmt.Sprintf("%s has every commit acknowledged before %s (%s ago). Commits from then until site %s stopped may be lost",
 			o.self.Name, at.Local().Format("2006-01-02 15:04:05 MST"), api.Age(now.Sub(at)), o.from)
 	}
-	if o.lacks > 0 {
-		text += ", at least " + config.FormatBytes(o.lacks) + " of WAL"
+	if o.missingWAL > 0 {
+		text += ", at least " + config.FormatBytes(o.missingWAL) + " of WAL"
 	}
 	return text + "."
 }
 
+// twoWritersText warns that a forced move leaves two primaries if the old site is still running.
 func (o moveObservation) twoWritersText() string {
 	if o.isLossless() {
 		return fmt.Sprintf("Do not continue if an operator has promoted a node in site %s since.", o.from)

@@ -53,7 +53,7 @@ func TestDecideMove(t *testing.T) {
 		{"booted without etcd", true, func(o *o) { clear(o.reports) }, ""},
 		{"booted beside a running replica", true, func(o *o) { o.reports["r1"] = api.Report{} }, "running on r2"},
 		{"unusable data", true, func(o *o) { o.reports, o.databaseProblem = nil, "cannot start" }, "cannot start"},
-		{"surviving data node", true, func(o *o) { o.alive = []string{"n2 answers"} }, "n2 answers"},
+		{"surviving data node", true, func(o *o) { o.signsOfLife = []string{"n2 answers"} }, "n2 answers"},
 		{"surviving witness", true, func(o *o) { o.reports["witness"] = api.Report{} }, ""},
 		{"witness with a quorum", true, func(o *o) { o.reports["witness"] = api.Report{Etcd: api.EtcdReport{HasLeader: true}} }, "quorum"},
 		{"unreachable primary with a quorum", true, func(o *o) { o.quorum, o.primary = true, "n1" }, "quorum"},
@@ -78,7 +78,7 @@ func TestDecideMove(t *testing.T) {
 		{"the last primary, with a successor", true, func(o *o) {
 			o.allowLoss, o.commits = false, gate.Commits{Last: "r1", Standbys: []string{"n1"}}
 		}, "If a node of site main has taken over since"},
-		{"the first site is behind", true, func(o *o) { o.alive, o.hasNewestData = []string{"n1 answers"}, true }, "systemctl stop pgha"},
+		{"the first site is behind", true, func(o *o) { o.signsOfLife, o.hasNewestData = []string{"n1 answers"}, true }, "systemctl stop pgha"},
 		{"unfinished rewind", false, func(o *o) { o.reports["r1"], o.databaseProblem = api.Report{}, "cannot start" }, "ends without help"},
 		{"a member runs the release", true, func(o *o) { o.world.Members[2].Version = "v0.2.0-1855-g6448e0e6" }, "pgha recover quorum"},
 		{"neighbour has more WAL", true, func(o *o) { report(o, "r2", func(r *api.Report) { r.Postgres.LSN++ }) }, "run the command there"},
