@@ -36,12 +36,14 @@ type Manager struct {
 
 	tablespaces tablespaceLog
 
-	startedAt time.Time // daemon start
-	readiness repoReadiness
-	room      repoRoom
-	prepareMu sync.Mutex // held while creating a node-local repository
-	probeMu   sync.Mutex // held while a repository is tested
-	deleteMu  sync.Mutex // held while backups are chosen for deletion and deleted
+	startedAt  time.Time // daemon start
+	readiness  repoReadiness
+	room       repoRoom
+	stall      archiveStall
+	joinTokens joinTokens
+	prepareMu  sync.Mutex // held while creating a node-local repository
+	probeMu    sync.Mutex // held while a repository is tested
+	deleteMu   sync.Mutex // held while backups are chosen for deletion and deleted
 	// reclaimHasFailed limits a lasting failure to one event. deleteMu guards it.
 	reclaimHasFailed bool
 	installing       atomic.Bool
@@ -50,10 +52,7 @@ type Manager struct {
 
 // New returns a Manager. It starts no background work.
 func New(n *node.Node, deps Deps) *Manager {
-	m := &Manager{n: n, deps: deps, startedAt: time.Now()}
-	if deps.Settings == nil {
-		m.deps.Settings = func() Settings { s, _, _ := m.Settings(); return s }
-	}
+	m := &Manager{n: n, deps: deps, startedAt: time.Now(), joinTokens: joinTokens{}}
 	if deps.Engine == nil {
 		m.deps.Engine, m.deps.FreeSpace = m.engine, m.freeSpace
 	}
@@ -67,7 +66,7 @@ func (m *Manager) observe(ctx context.Context, n *node.Node) (observation, error
 	if err != nil {
 		return o, err
 	}
-	o.restoring, o.clocks = n.World().Restoring, m.readClocks(ctx)
+	o.restoring, o.clocks = n.World().Restoring, readClocks(ctx, m.n)
 	for name, a := range StateTask.RunOnMembers(ctx, n, n.World().PromotableNodes(), node.None{}) {
 		if a.Err == nil {
 			o.nodes[name] = a.Value
@@ -78,7 +77,8 @@ func (m *Manager) observe(ctx context.Context, n *node.Node) (observation, error
 
 // chooseNodeAndKind selects the node and the backup type. The first backup is always full.
 func (m *Manager) chooseNodeAndKind(o observation, req api.BackupRequest) (name string, kind backupKind, err error) {
-	if name, err = decideNode(o, m.deps.Settings().From); err != nil {
+	v, _ := m.settings.get()
+	if name, err = decideNode(o, v.Settings.From); err != nil {
 		return "", kindNone, err
 	}
 	s := o.nodes[name]

@@ -155,10 +155,12 @@ func TestPresumedClaims(t *testing.T) {
 		{"older", cluster.Errorf(cluster.CodeBadRequest, "no task"), 0, false, last},
 		{"failing", cluster.Errorf(cluster.CodeUnavailable, "not ready"), 0, false, []api.Claim{{Node: "failing", Reads: true}}},
 	} {
-		m.startedAt, m.settings.value = time.Now().Add(-tc.uptime), storedSettings{}
+		var v storedSettings
 		if tc.isLocal {
-			m.settings.value.Disks[0] = "n1"
+			v.Disks[0] = "n1"
 		}
+		m.settings.set(v)
+		m.startedAt = time.Now().Add(-tc.uptime)
 		if got := m.presumeClaims(t.Context(), tc.node, tc.err); !reflect.DeepEqual(got, tc.want) {
 			t.Errorf("%+v: got %+v", tc, got)
 		}

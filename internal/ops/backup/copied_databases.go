@@ -56,5 +56,5 @@ func (m *Manager) checkCopiedDatabases(ctx context.Context, engine Engine, repo 
 		return nil
 	}
 	found := pgbackrest.Evidence{pgbackrest.SuspectBackup(cause, newest)}
-	return integrity.RecordEvidence(ctx, m.n, found.Dated(m.now()))
+	return integrity.RecordEvidence(ctx, m.n, found.Dated(correctedNow(m.n)))
 }

@@ -21,13 +21,13 @@ const (
 // isFuture reports whether a stored time is from a clock that was ahead of the present one.
 func isFuture(stored, now time.Time) bool { return stored.Sub(now) > clocks.Tolerance }
 
-// now returns the time, by the majority's clock if this node's is wrong.
-func (m *Manager) now() time.Time { return m.n.Clock().Correct(time.Now()) }
+// correctedNow returns the time, by the majority's clock if this node's is wrong.
+func correctedNow(n *node.Node) time.Time { return n.Clock().Correct(time.Now()) }
 
 // readClocks compares the members' clocks afresh.
-func (m *Manager) readClocks(ctx context.Context) clocks.Survey {
-	m.n.CheckClock(ctx)
-	return m.n.Clocks()
+func readClocks(ctx context.Context, n *node.Node) clocks.Survey {
+	n.CheckClock(ctx)
+	return n.Clocks()
 }
 
 // decideDating refuses a backup if the clock of its node is wrong, or that of the primary, which dates a replica's backup too.
@@ -89,7 +89,7 @@ func (rs *repoState) past(event, now time.Time) time.Time {
 // correctSince moves the start of archiving out of the future, where it would hide every new backup. The search for gaps still keeps
 // the recovery window from spanning a time without archiving.
 func (m *Manager) correctSince(ctx context.Context, v storedSettings, rev int64) {
-	v.Since = m.now().Add(-firstBackupDelay).UTC().Truncate(time.Second)
+	v.Since = correctedNow(m.n).Add(-firstBackupDelay).UTC().Truncate(time.Second)
 	if err := m.putSettings(ctx, v, rev); err != nil {
 		m.n.Log.Warn("cannot correct the start of WAL archiving, which is in the future", "err", err)
 	}

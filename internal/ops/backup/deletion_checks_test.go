@@ -206,7 +206,7 @@ func TestDeletionReadsEveryArchive(t *testing.T) {
 	} {
 		n, m := newNode(t, cluster.RoleData, nil, -1)
 		n.SetWorld(worldOnTimeline(tc.timeline))
-		m.settings.value.Disks = [localRepoCount]string{"n1", "n2"}
+		m.settings.set(storedSettings{Disks: [localRepoCount]string{"n1", "n2"}})
 		backups := onFirstTimeline("F1 F2 F3")
 		for i, archive := range tc.archives {
 			backups[i].Archive = archive
@@ -248,10 +248,12 @@ func TestDeletionKeepsCurrentTimeline(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n, m := newNode(t, cluster.RoleData, nil, -1)
 			n.SetWorld(tc.world)
-			copy(m.settings.value.Disks[:], tc.disks)
+			var v storedSettings
+			copy(v.Disks[:], tc.disks)
 			if tc.disks == nil { // the disks stay in the settings after a move off-site
-				m.settings.value = storedSettings{Settings: Settings{Store: "file:///mnt/store"}, Disks: [localRepoCount]string{"n1", "n2"}}
+				v = storedSettings{Settings: Settings{Store: "file:///mnt/store"}, Disks: [localRepoCount]string{"n1", "n2"}}
 			}
+			m.settings.set(v)
 			backups := onFirstTimeline("F1 F2 F3 F4 F5")
 			backups[3].To.Timeline, backups[4].To.Timeline = 2, 2
 			deleted, err := deleteForSpace(t.Context(), m, &outlineEngine{own: tc.own, other: tc.other}, backups)

@@ -401,7 +401,7 @@ func (m *Manager) ensureFullBackup(
 		return api.BackupResult{}, err
 	}
 	for _, backup := range slices.Backward(s.Backups) {
-		if backup.Full && !backup.Started.Before(v.Since) && !isFuture(backup.Ended, m.now()) {
+		if backup.Full && !backup.Started.Before(v.Since) && !isFuture(backup.Ended, correctedNow(m.n)) {
 			r.Report("a full backup from %s already exists", backup.Ended.Local().Format(time.DateTime))
 			return api.BackupResult{Node: member.Name, Backup: backup}, nil
 		}

@@ -73,7 +73,7 @@ func TestDefaultBackupsCanBeOverridden(t *testing.T) {
 	w := n.World()
 	w.ViewFresh = true
 	n.SetWorld(w)
-	b.autoEnable(ctx, nil, &backupHistory{})
+	b.autoEnable(ctx, nil, &autoEnableAttempts{})
 	if status := readStatus(); status == nil || !status.Awaited || status.On || !b.isAutoEnablePending() || b.conflictsWithArchiver() {
 		t.Fatalf("at first: %+v", status)
 	}

@@ -33,7 +33,7 @@ func (m *Manager) StoredGenerations(ctx context.Context, r pgbackrest.Runner) (a
 // a full backup.
 func (m *Manager) RestartWindowOps() ([]clientv3.Op, error) {
 	v, _ := m.settings.get()
-	v.Since = m.now().UTC().Truncate(time.Second)
+	v.Since = correctedNow(m.n).UTC().Truncate(time.Second)
 	v.MovedAt = v.Since
 	return m.replaceSettingsOps(v)
 }

@@ -31,9 +31,8 @@ func (m *Manager) InspectRepository(ctx context.Context) api.StoreLook {
 	if err != nil && len(info.Backups) == 0 {
 		return out // the first backup's size cannot be estimated
 	}
-	predict := func(f deletionFacts) (deletion, error) { return decideDeletion(f), nil }
-	d, err := m.planRoom(info.Backups, spaceForBackup(size, info.Backups, true), predict)
-	out.GivesWay = strings.Join(d.fulls, ", ")
+	fulls, err := m.predictRoom(info.Backups, size)
+	out.GivesWay = strings.Join(fulls, ", ")
 	if err != nil {
 		out.NoRoom = err.Error()
 	}

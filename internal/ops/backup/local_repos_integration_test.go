@@ -79,7 +79,7 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 		n.SetWorld(node.World{Members: members})
 		b := New(n, Deps{User: func() *syscall.Credential { return user }, Executable: program,
 			DatabaseSize: func(context.Context) (int64, error) { return 1 << 20, nil }})
-		b.settings.value = v
+		b.settings.set(v)
 		_, err := b.writeConfig(paths.BackupConf(), v, nil)
 		must.Succeed(t, err)
 		return b
@@ -189,11 +189,9 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	}
 
 	// With backups off, both disks can still be read, and the other node accepts no WAL.
-	for _, each := range []*Manager{b, other} {
-		each.settings.mu.Lock()
-		each.settings.value.On = false
-		each.settings.mu.Unlock()
-	}
+	v.On = false
+	b.settings.set(v)
+	other.settings.set(v)
 	if info, err := b.FormerRepositories()[0].Info(t.Context()); err != nil || len(info.Backups) != 2 {
 		t.Errorf("the former repositories: %+v, %v", info, err)
 	}

@@ -72,9 +72,9 @@ func TestDecideAutoEnable(t *testing.T) {
 		{"there is one node", autoEnableState{pending: true, joined: 1, synced: true}, false},
 		{"nobody has asked for it, or an operator has decided", autoEnableState{joined: 2, synced: true}, false},
 		{"there was no room a minute ago", autoEnableState{pending: true, joined: 2, synced: true,
-			attempts: backupHistory{lastAttempt: now.Add(-time.Minute), consecutiveFailures: 5}}, false},
+			attempts: autoEnableAttempts{lastAttempt: now.Add(-time.Minute), consecutiveFailures: 5}}, false},
 		{"there was none a while ago", autoEnableState{pending: true, joined: 2, synced: true,
-			attempts: backupHistory{lastAttempt: now.Add(-maxRetryDelay), consecutiveFailures: 5}}, true},
+			attempts: autoEnableAttempts{lastAttempt: now.Add(-retryDelay(0)), consecutiveFailures: 5}}, true},
 	} {
 		if got := decideAutoEnable(tc.state, now); got != tc.want {
 			t.Errorf("%s: %v", tc.name, got)
@@ -100,7 +100,7 @@ func TestOverridesArchiving(t *testing.T) {
 }
 
 func TestArchiveStallDetection(t *testing.T) {
-	var r repoReadiness
+	var r archiveStall
 	now := time.Now()
 	for _, tc := range []struct {
 		name    string
@@ -152,10 +152,11 @@ func TestDecideMissingWAL(t *testing.T) {
 
 func TestReplacedHostNeedsNewRepository(t *testing.T) {
 	var r repoReadiness
-	r.markReplaced([]cluster.Member{{Name: "n1"}, {Name: "n2", TokenID: "a"}})
-	r.markReplaced([]cluster.Member{{Name: "n1"}})
-	r.markReplaced([]cluster.Member{{Name: "n1"}, {Name: "n2", TokenID: "b"}})
+	tokens := joinTokens{}
+	tokens.markReplaced([]cluster.Member{{Name: "n1"}, {Name: "n2", TokenID: "a"}}, &r)
+	tokens.markReplaced([]cluster.Member{{Name: "n1"}}, &r)
+	tokens.markReplaced([]cluster.Member{{Name: "n1"}, {Name: "n2", TokenID: "b"}}, &r)
 	if !r.isReady("n1") || r.isReady("n2") || !r.canPrepare("n2") {
-		t.Errorf("the unready nodes are %v", r.retryAt)
+		t.Errorf("n1 is ready: %t; n2 is ready: %t, can be prepared: %t", r.isReady("n1"), r.isReady("n2"), r.canPrepare("n2"))
 	}
 }

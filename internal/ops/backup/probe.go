@@ -114,8 +114,8 @@ func (m *Manager) probeRepo(ctx context.Context, req ProbeRequest) (none node.No
 	}
 	defer func() { err = errors.Join(err, os.Remove(file)) }()
 	if err = probe.CheckAccess(ctx); err == nil && req.Level > probeAccess {
-		defer m.running.setProgress(0)
-		err = retryWhileLocked(ctx, func() error { return probe.CheckBackup(ctx, req.Level == probeFullBackup, m.running.setProgress) })
+		defer m.setProgress(0)
+		err = retryWhileLocked(ctx, func() error { return probe.CheckBackup(ctx, req.Level == probeFullBackup, m.setProgress) })
 	}
 	if err != nil {
 		return none, cluster.Errorf(cluster.CodeConflict, "%s", req.Secrets.Key.ExplainRejection(err))

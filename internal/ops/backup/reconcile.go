@@ -31,14 +31,8 @@ func (m *Manager) Reconcile(ctx context.Context) error {
 		}
 		return nil
 	}
-	if !m.isRunningReplica() {
-		switch {
-		case time.Since(m.startedAt) < time.Duration(m.blockedUntil.Load()):
-			return nil
-		case m.isLeaderArchiveStalled():
-			m.blockArchiving()
-			return nil
-		}
+	if m.keepBlocked() {
+		return nil
 	}
 	if _, err := os.Stat(pgbackrest.Program); err != nil {
 		m.installInBackground(ctx)

@@ -23,7 +23,7 @@ func TestReconcileClearsInstallProblem(t *testing.T) {
 		n, b := newNode(t, cluster.RoleData, nil, -1)
 		n.Paths = config.Paths{Lib: t.TempDir(), Run: t.TempDir()}
 		b.deps.User = func() *syscall.Credential { return &syscall.Credential{} }
-		b.settings.value.On = on
+		b.settings.set(storedSettings{On: on})
 		n.Problem(api.CodeBackupInstall, errors.New("no network"))
 		_ = b.Reconcile(t.Context()) // fails without settings
 		if problem := n.Problems()[api.CodeBackupInstall.Label()]; problem != "" {

@@ -52,10 +52,29 @@ func (m *Manager) measureWAL(backups []pgbackrest.Backup) (map[string]int64, err
 	return sizes, nil
 }
 
+// retention is the result of [Manager.applyRetention].
+type retention struct {
+	listed, remaining []pgbackrest.Backup // before and after the deletion
+	failure           error               // why expired backups are still there
+}
+
+// applyRetention deletes the expired backups of a repository. An error means that the backups could not be listed.
+func (m *Manager) applyRetention(ctx context.Context, engine Engine, repo int) (retention, error) {
+	m.deleteMu.Lock()
+	defer m.deleteMu.Unlock()
+	info, err := readRepoInfo(ctx, engine, repo)
+	if err != nil {
+		return retention{}, err
+	}
+	remaining, failure := m.expire(ctx, engine, info.Backups)
+	return retention{listed: info.Backups, remaining: remaining, failure: failure}, nil
+}
+
 // expire applies the retention to the backups of a repository, and returns those that remain.
 func (m *Manager) expire(ctx context.Context, engine Engine, backups []pgbackrest.Backup) ([]pgbackrest.Backup, error) {
-	f := deletionFacts{retention: time.Duration(m.deps.Settings().RetentionDays()) * day}
-	survey := m.readClocks(ctx)
+	v, _ := m.settings.get()
+	f := deletionFacts{retention: time.Duration(v.Settings.RetentionDays()) * day}
+	survey := readClocks(ctx, m.n)
 	f.now, f.clock = survey.Times[m.n.Config.Name], survey.Decide(m.n.Config.Name) // the verdict is about this very reading
 	d, remaining, err := m.applyDeletion(ctx, engine, backups, func() deletionFacts { return f })
 	if d.keptFor != nil {

@@ -32,16 +32,16 @@ func (m *Manager) readContents(ctx context.Context, engine Engine, repo int, bac
 // buildStatus extends summarize with page checksum errors and a period in which every time is restorable.
 func (m *Manager) buildStatus(ctx context.Context, engine Engine, v storedSettings, c repoContents) api.Backups {
 	c.backups = m.markSuspects(c.backups)
-	out := summarize(v, c.backups, c.gaps, m.scheduleJitter(), m.now())
+	out := summarize(v, c.backups, c.gaps, m.scheduleJitter(), correctedNow(m.n))
 	if out.Last != nil && out.Last.Damaged {
 		out.Damaged = []api.Backup{m.describe(ctx, engine, c.backups[len(c.backups)-1])}
 	}
-	out.From = summarize(v, c.contiguous, nil, 0, m.now()).From
+	out.From = summarize(v, c.contiguous, nil, 0, correctedNow(m.n)).From
 	if out.From.IsZero() {
 		out.LastFull = nil // any full backup since the last gap is misdated, so another is due
 		return out
 	}
-	dated := slices.DeleteFunc(slices.Clone(c.contiguous), func(b pgbackrest.Backup) bool { return isFuture(b.Stop, m.now()) })
+	dated := slices.DeleteFunc(slices.Clone(c.contiguous), func(b pgbackrest.Backup) bool { return isFuture(b.Stop, correctedNow(m.n)) })
 	from, pending := m.tablespaceLimits(ctx, engine, dated)
 	out.From, out.NewTablespace = slices.MaxFunc([]time.Time{out.From, from}, time.Time.Compare), pending.UTC()
 	summarizeSuspects(&out, c.backups)

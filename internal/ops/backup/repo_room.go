@@ -66,6 +66,16 @@ func (r *repoRoom) peerLevel(name string, reported diskuse.Level, now time.Time)
 	return reported
 }
 
+// hasMissedWAL reports whether WAL has bypassed a node's repository for lack of room.
+func (r *repoRoom) hasMissedWAL(name string) bool {
+	_, missed := r.missed.Load(name)
+	return missed
+}
+
+// forgetMissedWAL records that the WAL is being copied to the node's repository.
+func (r *repoRoom) forgetMissedWAL(name string) { r.missed.Delete(name) }
+
+// level returns the fill level that counts for a node's disk.
 func (r *repoRoom) level(name string) diskuse.Level {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -115,10 +125,10 @@ func (m *Manager) trackRoom(v storedSettings, own diskuse.Space, isPrimary bool)
 // refillRepos copies the missed WAL to a repository that has room again.
 func (m *Manager) refillRepos(ctx context.Context, v storedSettings) error {
 	for _, name := range v.repoNodes() {
-		if _, missed := m.room.missed.Load(name); !missed || !m.receivesWAL(v, name) {
+		if !m.room.hasMissedWAL(name) || !m.receivesWAL(v, name) {
 			continue
 		}
-		m.room.missed.Delete(name)
+		m.room.forgetMissedWAL(name)
 		if err := m.reinstateRepo(ctx, v, name); err != nil {
 			return fmt.Errorf("%s has room for backups again: %w", name, err)
 		}

@@ -60,7 +60,7 @@ func newRivalCase(t *testing.T) *rivalCase {
 	state, generation := "", uint64(1)
 	m, _ := bundleWriter(t, &state, &generation)
 	m.n.Config.Postgres.DataDir = t.TempDir()
-	m.settings.value = storedSettings{On: true, Settings: Settings{Store: "file:///mnt/store"}}
+	m.settings.set(storedSettings{On: true, Settings: Settings{Store: "file:///mnt/store"}})
 	backups := &fakeEngine{backups: onFirstTimeline("F1 F2")}
 	backups.backups[0].Archive = "14-1"
 	c := &rivalCase{
@@ -261,7 +261,7 @@ func TestConflictJobRunsOnPrimaryWithExternalRepository(t *testing.T) {
 	} {
 		deps := node.Deps{Gate: func() gate.Status { return gate.Status{Self: tc.isPrimary, State: gate.Open} }}
 		m := New(node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), deps), Deps{})
-		m.settings.value = tc.settings
+		m.settings.set(tc.settings)
 		if m.conflictJob().While() != tc.want {
 			t.Errorf("%+v", tc)
 		}

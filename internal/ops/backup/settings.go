@@ -142,18 +142,18 @@ const (
 // started, or a switchover.
 const minRetryDelay, maxRetryDelay = 30 * time.Second, 30 * time.Minute
 
-// retryDelay returns the minimum time after the last attempt. Without a failure, that attempt's result is not known yet.
-func (h backupHistory) retryDelay() time.Duration {
-	if h.consecutiveFailures == 0 {
+// retryDelay returns the minimum time after the last attempt at a backup. Without a failure, that attempt's result is not known yet.
+func retryDelay(consecutiveFailures int) time.Duration {
+	if consecutiveFailures == 0 {
 		return maxRetryDelay
 	}
-	return min(minRetryDelay<<min(h.consecutiveFailures-1, 6), maxRetryDelay)
+	return min(minRetryDelay<<min(consecutiveFailures-1, 6), maxRetryDelay)
 }
 
 // decideDue returns the kind of backup that is due. A backup missed for lack of a repository or a primary is taken as soon as possible.
 func decideDue(s timetable, h backupHistory, now time.Time) backupKind {
 	switch {
-	case h.lastAttempt.After(h.lastBackup) && now.Sub(h.lastAttempt) < h.retryDelay():
+	case h.lastAttempt.After(h.lastBackup) && now.Sub(h.lastAttempt) < retryDelay(h.consecutiveFailures):
 		return kindNone
 	case h.lastFull.IsZero(), h.needsFull, h.lastFull.Before(s.last(now, true)):
 		return kindFull

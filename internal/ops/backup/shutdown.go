@@ -47,6 +47,21 @@ func (m *Manager) UnblockShutdown() {
 	}()
 }
 
+// keepBlocked reports whether archiving must stay blocked, so that the caller must not write pgBackRest's configuration. It also blocks
+// archiving if a former primary would only wait for a repository that the new primary cannot reach either.
+func (m *Manager) keepBlocked() bool {
+	switch {
+	case m.isRunningReplica():
+		return false
+	case time.Since(m.startedAt) < time.Duration(m.blockedUntil.Load()):
+		return true
+	case m.isLeaderArchiveStalled():
+		m.blockArchiving()
+		return true
+	}
+	return false
+}
+
 // blockArchiving removes the configuration file, so that pgBackRest fails immediately.
 func (m *Manager) blockArchiving() {
 	m.blockedUntil.Store(int64(time.Since(m.startedAt) + archiveBlockTTL))

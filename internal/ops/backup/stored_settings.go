@@ -88,6 +88,13 @@ func (c *settingsCache) get() (storedSettings, int64) {
 	return c.value, c.rev
 }
 
+// set replaces the cached settings until the next [Manager.Refresh], and stores nothing. Tests use it in place of etcd.
+func (c *settingsCache) set(v storedSettings) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.value = v
+}
+
 // Load reads the settings from disk. WAL must be archived from the start, even without a quorum.
 func (m *Manager) Load() error {
 	var s encryptedSettings

@@ -72,12 +72,8 @@ type Deps struct {
 	Executable string
 	// Install installs pgBackRest if it is missing.
 	Install func(context.Context) error
-	// Settings defaults to [Manager.Settings].
-	Settings func() Settings
 	// Engine returns the backup engine and its repository number, or nil while backups are off. The default is pgBackRest.
 	Engine func() (Engine, int)
-	// CanBackUpReplica has no effect.
-	CanBackUpReplica bool
 	// FreeSpace returns the repository's free bytes, or a negative number if unknown.
 	FreeSpace func() int64
 	// DatabaseSize returns the size in bytes.
@@ -110,6 +106,18 @@ func (b *runningBackup) setProgress(done float64) {
 // IsRunning reports whether this node is taking a backup.
 func (m *Manager) IsRunning() bool { return m.running.active.Load() }
 
+// isBusy reports whether this node would refuse another backup.
+func (m *Manager) isBusy() bool {
+	if !m.running.exclusive.TryLock() {
+		return true
+	}
+	m.running.exclusive.Unlock()
+	return false
+}
+
+// setProgress sets what [ProgressTask] reports, from 0 to 1.
+func (m *Manager) setProgress(done float64) { m.running.setProgress(done) }
+
 // registerTasks registers this node's handlers for the backup tasks.
 func (m *Manager) registerTasks() {
 	StateTask.Register(m.n, func(ctx context.Context, _ node.None) (State, error) { return m.state(ctx) })
@@ -123,6 +131,10 @@ func (m *Manager) registerTasks() {
 	releaseTask.Register(m.n, func(ctx context.Context, _ node.None) (installedRelease, error) {
 		return installedRelease{pgbackrest.InstalledRelease(ctx)}, nil
 	})
+}
+
+// registerEnableTasks registers this node's handlers for the tasks of pgha backup on.
+func (m *Manager) registerEnableTasks() {
 	ConnectTask.Register(m.n, m.connectRepo)
 	IdentitySupportTask.Register(m.n, func(context.Context, node.None) (node.None, error) { return node.None{}, nil })
 	ProbeTask.Register(m.n, m.probeRepo)
@@ -191,7 +203,7 @@ func (m *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 	defer m.running.active.Store(false)
 	m.running.setProgress(0)
 	defer m.running.setProgress(0)
-	if err := decideDating(m.readClocks(ctx), m.n.Config.Name, m.n.World().View.Leader); err != nil {
+	if err := decideDating(readClocks(ctx, m.n), m.n.Config.Name, m.n.World().View.Leader); err != nil {
 		return api.Backup{}, err
 	}
 	req.Full = req.Full || m.hasSuspectBase(ctx, engine, repo)
@@ -202,28 +214,24 @@ func (m *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 	if err := m.checkCopiedDatabases(ctx, engine, repo, databases); err != nil {
 		return api.Backup{}, fmt.Errorf("the backup is complete, but pgha could not check it, and has deleted no older one: %w", err)
 	}
-	m.deleteMu.Lock()
-	after, err := readRepoInfo(ctx, engine, repo)
+	after, err := m.applyRetention(ctx, engine, repo)
 	if err != nil {
-		m.deleteMu.Unlock()
 		return api.Backup{}, err
 	}
-	remaining, expiryErr := m.expire(ctx, engine, after.Backups)
-	m.deleteMu.Unlock()
 	v, _ := m.settings.get()
-	found, _ := m.readContents(ctx, engine, repo, remaining) // the scheduler reports errors and confirms gaps
+	found, _ := m.readContents(ctx, engine, repo, after.remaining) // the scheduler reports errors and confirms gaps
 	found.gaps = nil
 	m.tryPublishStatus(ctx, m.buildStatus(ctx, engine, v, found))
-	if len(after.Backups) == 0 {
+	if len(after.listed) == 0 {
 		return api.Backup{}, cluster.Errorf(cluster.CodeUnavailable,
 			"the backup completed but is missing from the repository: another process deleted it")
 	}
-	last := m.markSuspects(after.Backups)[len(after.Backups)-1]
+	last := m.markSuspects(after.listed)[len(after.listed)-1]
 	m.recordDamagedSource(ctx, last)
 	m.n.ProblemContext(ctx, api.CodeBackupState, m.storeBundle(ctx, engine, repo))
-	if expiryErr != nil {
+	if after.failure != nil {
 		return api.Backup{}, cluster.Errorf(cluster.CodeConflict, "the backup %s is complete, but retention failed: %v",
-			last.Label, expiryErr)
+			last.Label, after.failure)
 	}
 	return m.describe(ctx, engine, last), nil
 }
@@ -277,6 +285,13 @@ func (m *Manager) claimRoom(ctx context.Context, engine Engine, repo int, size i
 		return nil, nil, err
 	}
 	return info.Backups, m.n.Claim(api.Claim{What: "the running backup", Bytes: need, Dirs: m.localDirs(), Scratch: true}), nil
+}
+
+// predictRoom returns the labels of the full backups that [Manager.claimRoom] would delete for a full backup. It deletes nothing.
+func (m *Manager) predictRoom(backups []pgbackrest.Backup, databaseSize int64) ([]string, error) {
+	predict := func(f deletionFacts) (deletion, error) { return decideDeletion(f), nil }
+	d, err := m.planRoom(backups, spaceForBackup(databaseSize, backups, true), predict)
+	return d.fulls, err
 }
 
 // planRoom asks choose what to delete so that the repository has need bytes free. If only temporary files are in the way, it fails.
