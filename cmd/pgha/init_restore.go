@@ -12,7 +12,7 @@ import (
 
 	"pgha/internal/base/host"
 	"pgha/internal/base/textfile"
-	"pgha/internal/ops/backup"
+	"pgha/internal/ops/backup/recoverybundle"
 	"pgha/internal/ops/restore"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/setup"
@@ -58,18 +58,18 @@ func describeRestoreCommand(c *cli.Context) string {
 }
 
 // readRecoveryKey reads the recovery key from its flag or file, and applies --store and --key-file to it.
-func readRecoveryKey(c *cli.Context) (key backup.RecoveryKey, err error) {
+func readRecoveryKey(c *cli.Context) (key recoverybundle.RecoveryKey, err error) {
 	text := c.String("restore")
 	switch file := c.String("restore-file"); {
 	case file != "" && text != "":
 		return key, errors.New("give the key with --restore or with --restore-file, not with both")
 	case isDirectory(file):
-		if key, err = backup.FindLocalKey(file); err != nil {
+		if key, err = recoverybundle.FindLocalKey(file); err != nil {
 			return key, err
 		}
 		text = key.String()
 	case file != "":
-		if _, err := backup.ParseRecoveryKey(file); err == nil { // the error for a missing file would print the key
+		if _, err := recoverybundle.ParseRecoveryKey(file); err == nil { // the error for a missing file would print the key
 			return key, errors.New("--restore-file takes the name of a file, not the recovery key: save the key in a file")
 		}
 		if text, err = textfile.Read(file); err != nil {
@@ -80,7 +80,7 @@ func readRecoveryKey(c *cli.Context) (key backup.RecoveryKey, err error) {
 		fmt.Fprintln(os.Stderr, "warning: --restore leaves the recovery key in the shell's history and in sudo's command line and log: "+
 			"use --restore-file FILE")
 	}
-	if key, err = backup.ParseRecoveryKey(text); err != nil {
+	if key, err = recoverybundle.ParseRecoveryKey(text); err != nil {
 		return key, err
 	}
 	if c.IsSet("store") {
@@ -97,7 +97,7 @@ func isDirectory(path string) bool {
 }
 
 // withRepoKey replaces the access key in a recovery key with the contents of --key-file, or with a managed identity.
-func withRepoKey(c *cli.Context, key backup.RecoveryKey) (backup.RecoveryKey, error) {
+func withRepoKey(c *cli.Context, key recoverybundle.RecoveryKey) (recoverybundle.RecoveryKey, error) {
 	if !c.IsSet("key-file") && !c.Bool("identity") && c.String("client-id") == "" {
 		return key, nil
 	}

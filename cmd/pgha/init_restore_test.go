@@ -13,7 +13,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/internal/ops/backup"
+	"pgha/internal/ops/backup/recoverybundle"
+	"pgha/internal/ops/backup/settings"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -31,8 +32,8 @@ func initContext(t *testing.T, flags map[string]string) *cli.Context {
 }
 
 func TestKeyFileEncodings(t *testing.T) {
-	k := backup.RecoveryKey{Store: "azure://acme/backups", ClusterID: "ID",
-		Secrets: backup.Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{Secret: "a2V5"}}}
+	k := recoverybundle.RecoveryKey{Store: "azure://acme/backups", ClusterID: "ID",
+		Secrets: settings.Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{Secret: "a2V5"}}}
 	file := filepath.Join(t.TempDir(), "key")
 	for name, encode := range map[string]func(text string) []byte{
 		"with a BOM": func(text string) []byte { return []byte("\ufeff" + text + "\r\n") },
@@ -63,8 +64,8 @@ func TestKeyFileReplacesRepoKey(t *testing.T) {
 	if err := os.WriteFile(file, []byte("new:secret\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	read := func(repo string) (backup.RecoveryKey, error) {
-		key := backup.RecoveryKey{Store: repo, ClusterID: "ID"}
+	read := func(repo string) (recoverybundle.RecoveryKey, error) {
+		key := recoverybundle.RecoveryKey{Store: repo, ClusterID: "ID"}
 		return readRecoveryKey(initContext(t, map[string]string{"restore": key.String(), "key-file": file}))
 	}
 	if got, err := read("s3://acme?region=here"); err != nil || got.Secrets.Key != (pgbackrest.Key{ID: "new", Secret: "secret"}) {
@@ -89,7 +90,7 @@ func TestRecoveryKeyIsHidden(t *testing.T) {
 		}
 		return
 	}
-	key := backup.RecoveryKey{ClusterID: "shop"}.String()
+	key := recoverybundle.RecoveryKey{ClusterID: "shop"}.String()
 	for _, flag := range []string{"--restore ", "--restore="} {
 		cmd := exec.CommandContext(t.Context(), os.Args[0],
 			strings.Fields("-test.run=^TestRecoveryKeyIsHidden$ init "+flag+key+" --name m1")...)

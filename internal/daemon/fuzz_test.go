@@ -27,7 +27,7 @@ import (
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
 	"pgha/internal/ops"
-	"pgha/internal/ops/backup"
+	"pgha/internal/ops/backup/enable"
 	"pgha/internal/ops/restart"
 	"pgha/internal/ops/rolling"
 )
@@ -35,7 +35,7 @@ import (
 // unsafeToFuzz lists the tasks and operations that change the host regardless of their input, or stop the daemon. The fuzz tests
 // do not run them.
 var unsafeToFuzz = []string{restart.RestartProcessesTask.Name, rolling.PackagesTask.Name, rolling.UpgradePackagesTask.Name,
-	backup.ConnectTask.Name, backup.CheckArchivingTask.Name, backup.ProbeTask.Name,
+	enable.ConnectTask.Name, enable.CheckArchivingTask.Name, enable.ProbeTask.Name,
 	"run-anew", "upgrade", "upgrade-postgres", "leave", "recover-quorum", "snapshot-restore",
 	"install-security-updates", "reboot", "drill-fault", "drill-stop", "check-floating", "dial-floating"}
 

@@ -11,7 +11,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
-	"pgha/internal/ops/backup"
+	"pgha/internal/ops/backup/recoverybundle"
 	"pgha/internal/ops/recovery"
 	"pgha/internal/ops/restore"
 )
@@ -19,7 +19,7 @@ import (
 // RestoreOptions are the flags of pgha init --restore.
 type RestoreOptions struct {
 	NodeOptions
-	Key         backup.RecoveryKey
+	Key         recoverybundle.RecoveryKey
 	StoreMoved  bool   // the repository's location in Key was replaced
 	NewStoreKey bool   // the repository's access key in Key was replaced
 	To          string // the PITR target; "" restores the newest state

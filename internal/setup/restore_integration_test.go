@@ -11,7 +11,8 @@ import (
 
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
-	"pgha/internal/ops/backup"
+	"pgha/internal/ops/backup/recoverybundle"
+	"pgha/internal/ops/backup/settings"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/objectstore"
@@ -32,8 +33,8 @@ func TestRestoreWithRotatedStoreKey(t *testing.T) {
 	store := objectstore.New(t, objectstore.S3, "/acme/")
 	store.Serve(l, cert)
 	store.AcceptOnlyKey("new")
-	k := backup.RecoveryKey{Store: "s3://acme?region=here&style=path&endpoint=localhost:" + port + "&ca=" + ca, ClusterID: "ID",
-		Secrets: backup.Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{ID: "old", Secret: "secret"}},
+	k := recoverybundle.RecoveryKey{Store: "s3://acme?region=here&style=path&endpoint=localhost:" + port + "&ca=" + ca, ClusterID: "ID",
+		Secrets: settings.Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{ID: "old", Secret: "secret"}},
 		State:   make([]byte, len(cluster.SealingKey{}))}
 	for id, want := range map[string]string{
 		"old": "refuses the key: the key is wrong, has expired, or lacks write permission. Give a valid access key with --key-file FILE",

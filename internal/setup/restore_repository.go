@@ -20,7 +20,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
 	"pgha/internal/node/programs"
-	"pgha/internal/ops/backup"
+	"pgha/internal/ops/backup/recoverybundle"
 	"pgha/internal/ops/recovery"
 	"pgha/internal/ops/restore"
 	"pgha/internal/ops/restore/check"
@@ -179,7 +179,7 @@ func (r *restoreRun) describeBackup(ctx context.Context) []string {
 
 // openedBundle is a recovery bundle with its unpacked state.
 type openedBundle struct {
-	backup.Bundle
+	recoverybundle.Bundle
 	saved recovery.BundleContents
 }
 

@@ -8,7 +8,7 @@ import (
 
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
-	"pgha/internal/ops/backup"
+	"pgha/internal/ops/backup/recoverybundle"
 )
 
 func TestRestoreResumesOnlyTheSameCluster(t *testing.T) {
@@ -30,7 +30,7 @@ func TestRestoreResumesOnlyTheSameCluster(t *testing.T) {
 			h.fail["userdata"] = errInjected // the last check before pgBackRest is needed
 			tc.interrupted.Phase, tc.interrupted.IsBootstrapNode = config.PhasePreparing, true
 			h.saveState(tc.interrupted)
-			o := RestoreOptions{NodeOptions: localNode, Key: backup.RecoveryKey{ClusterID: "id"},
+			o := RestoreOptions{NodeOptions: localNode, Key: recoverybundle.RecoveryKey{ClusterID: "id"},
 				Clone: tc.clone != "", CloneName: tc.clone}
 			h.expect(h.Restore(t.Context(), o), tc.err, "")
 		})

@@ -1,182 +1,107 @@
-// Package backup manages database backups and WAL archiving. It schedules backups, chooses the node that takes them, guards free
-// space, and archives the WAL that a lost primary left unarchived.
+// Package backup manages database backups and WAL archiving. It only assembles the packages below it, each of which has one job and
+// states its own invariants. A package imports only packages that follow it in this list:
 //
-// Invariants:
-//
-//   - A backup holds no cluster lock, so it never delays a failover or switchover.
-//   - [decideDeletion] decides every deletion of a backup or of WAL. The last good full backup of the current timeline is never
-//     deleted, nor is a backup that a restore has claimed.
+//   - [enable] turns backups on and off.
+//   - [scheduler] decides when a backup is due, and publishes the status.
+//   - [take] takes a backup.
+//   - [otherwriter] detects another cluster that writes to the repository.
+//   - [recoverybundle] has the recovery key and the recovery bundle.
+//   - [diskguard] keeps backups and unarchived WAL from filling a disk.
+//   - [deletion] decides and makes every deletion of a backup.
+//   - [inventory] finds out what a repository can restore.
+//   - [localrepo] maintains the repositories on the data nodes' own disks.
+//   - [channel] connects pgBackRest to another data node.
+//   - [repository] configures and runs pgBackRest.
+//   - [archiving] watches and steers PostgreSQL's WAL archiver.
+//   - [settings] holds the settings and the status in etcd.
+//   - dates says which times the backups may trust.
 package backup
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"strings"
-	"sync"
+	"os/exec"
 	"sync/atomic"
-	"time"
+	"syscall"
 
 	"pgha/api"
-	"pgha/internal/model/cluster"
-	"pgha/internal/model/config"
 	"pgha/internal/node"
-	"pgha/internal/ops"
-	"pgha/internal/ops/integrity"
-	"pgha/internal/ops/switchover"
+	"pgha/internal/node/selffence"
+	"pgha/internal/ops/backup/archiving"
+	"pgha/internal/ops/backup/channel"
+	"pgha/internal/ops/backup/deletion"
+	"pgha/internal/ops/backup/diskguard"
+	"pgha/internal/ops/backup/enable"
+	"pgha/internal/ops/backup/inventory"
+	"pgha/internal/ops/backup/localrepo"
+	"pgha/internal/ops/backup/otherwriter"
+	"pgha/internal/ops/backup/recoverybundle"
+	"pgha/internal/ops/backup/repository"
+	"pgha/internal/ops/backup/scheduler"
+	"pgha/internal/ops/backup/settings"
+	"pgha/internal/ops/backup/take"
 )
+
+// Deps holds the dependencies that the daemon provides.
+type Deps struct {
+	// User returns the PostgreSQL user.
+	User func() *syscall.Credential
+	// Command creates a process that runs as that user, in PostgreSQL's sandbox.
+	Command func(ctx context.Context, path string, args ...string) *exec.Cmd
+	// Executable is a path to pgha that the PostgreSQL user can run.
+	Executable string
+	// Install installs pgBackRest if it is missing.
+	Install func(context.Context) error
+	// DatabaseSize returns the size in bytes.
+	DatabaseSize func(context.Context) (int64, error)
+	// OlderClaims infers the claims of a node whose version declares none.
+	OlderClaims func(ctx context.Context, n *node.Node, name string) []api.Claim
+	// State returns the cluster's state and keys for the recovery bundle.
+	State func(context.Context) ([]byte, error)
+	// Generation returns this node's generation. ObserveGeneration receives a generation found in the repository and reports
+	// whether it is superseded.
+	Generation        func() selffence.Generation
+	ObserveGeneration func(selffence.Generation) (superseded bool)
+}
 
 // Manager runs one node's share of the cluster's backups and WAL archiving.
 type Manager struct {
-	n        *node.Node
-	deps     Deps
-	running  runningBackup
-	settings settingsCache
-	sas      sasCache
+	n *node.Node
 
-	tablespaces tablespaceLog
+	settings     *settings.Cache
+	archiver     *archiving.Archiver
+	repos        *repository.Access
+	channel      *channel.Channel
+	local        *localrepo.Maintainer
+	inventory    *inventory.Inventory
+	deleter      *deletion.Deleter
+	diskGuard    *diskguard.Guard
+	bundles      *recoverybundle.Keeper
+	otherWriters *otherwriter.Detector
+	taker        *take.Taker
+	scheduler    *scheduler.Scheduler
+	enabler      *enable.Enabler
 
-	startedAt  time.Time // daemon start
-	readiness  repoReadiness
-	room       repoRoom
-	stall      archiveStall
-	joinTokens joinTokens
-	prepareMu  sync.Mutex // held while creating a node-local repository
-	probeMu    sync.Mutex // held while a repository is tested
-	deleteMu   sync.Mutex // held while backups are chosen for deletion and deleted
-	// reclaimHasFailed limits a lasting failure to one event. deleteMu guards it.
-	reclaimHasFailed bool
-	installing       atomic.Bool
-	blockedUntil     atomic.Int64 // archiving is blocked until this long after startedAt; see UnblockShutdown
+	install    func(context.Context) error // installs pgBackRest
+	installing atomic.Bool
 }
 
 // New returns a Manager. It starts no background work.
 func New(n *node.Node, deps Deps) *Manager {
-	m := &Manager{n: n, deps: deps, startedAt: time.Now(), joinTokens: joinTokens{}}
-	if deps.Engine == nil {
-		m.deps.Engine, m.deps.FreeSpace = m.engine, m.freeSpace
-	}
+	cache := settings.NewCache(n)
+	repos := repository.New(n, cache, repository.Deps{
+		User: deps.User, Command: deps.Command, Executable: deps.Executable, DatabaseSize: deps.DatabaseSize,
+	})
+	m := &Manager{n: n, settings: cache, repos: repos, install: deps.Install}
+	m.archiver = archiving.New(n, cache)
+	m.channel = channel.New(n, cache, repos)
+	m.local = localrepo.New(n, cache, repos)
+	m.inventory = inventory.New(n, cache, repos)
+	m.deleter = deletion.New(n, cache, repos, deps.OlderClaims)
+	m.diskGuard = diskguard.New(n, cache, repos, m.archiver, m.deleter)
+	m.bundles = recoverybundle.New(n, cache, repos, deps.State, deps.Generation)
+	m.otherWriters = otherwriter.New(n, cache, repos, m.bundles, deps.Generation, deps.ObserveGeneration)
+	m.taker = take.New(n, cache, repos, m.deleter, m.inventory, m.bundles)
+	m.scheduler = scheduler.New(n, cache, repos, m.inventory, m.otherWriters, m.taker, deps.Generation)
+	m.enabler = enable.New(n, cache, repos, m.local, m.taker, deps.Install)
 	return m
-}
-
-// observe collects the cluster state that a backup depends on.
-func (m *Manager) observe(ctx context.Context, n *node.Node) (observation, error) {
-	h, _, err := switchover.Observe(ctx, n)
-	o := observation{Observation: h, nodes: map[string]State{}}
-	if err != nil {
-		return o, err
-	}
-	o.restoring, o.clocks = n.World().Restoring, readClocks(ctx, m.n)
-	for name, a := range StateTask.RunOnMembers(ctx, n, n.World().PromotableNodes(), node.None{}) {
-		if a.Err == nil {
-			o.nodes[name] = a.Value
-		}
-	}
-	return o, nil
-}
-
-// chooseNodeAndKind selects the node and the backup type. The first backup is always full.
-func (m *Manager) chooseNodeAndKind(o observation, req api.BackupRequest) (name string, kind backupKind, err error) {
-	v, _ := m.settings.get()
-	if name, err = decideNode(o, v.Settings.From); err != nil {
-		return "", kindNone, err
-	}
-	s := o.nodes[name]
-	switch {
-	case s.Problem != "":
-		return "", kindNone, cluster.Errorf(cluster.CodeConflict, "%s cannot make a backup: %s", name, s.Problem)
-	case req.Full || len(s.Backups) == 0:
-		return name, kindFull, nil
-	}
-	return name, kindIncremental, nil
-}
-
-func (m *Manager) planBackup(ctx context.Context, n *node.Node, req api.BackupRequest) (api.Plan, error) {
-	if v, _ := m.settings.get(); v.On && v.usesLocalRepos() {
-		return api.Plan{Title: "Take a backup on the disks of " + strings.Join(v.repoNodes(), " and "),
-			Steps: []string{"Each node backs up its own data."}}, nil
-	}
-	o, err := m.observe(ctx, n)
-	if err != nil {
-		return api.Plan{}, err
-	}
-	name, kind, err := m.chooseNodeAndKind(o, req)
-	if err != nil {
-		return api.Plan{}, err
-	}
-	return backupPlan(name, o, kind), nil
-}
-
-func backupPlan(name string, o observation, kind backupKind) api.Plan {
-	p := api.Plan{Title: fmt.Sprintf("Take a backup on %s", name)}
-	if kind == kindFull {
-		p.Steps = []string{fmt.Sprintf("A full backup copies all data: %s.", config.FormatBytes(uint64(o.nodes[name].Size)))}
-	} else {
-		p.Steps = []string{"An incremental backup copies the changes since the last backup."}
-	}
-	if name == o.Leader {
-		p.Steps = append(p.Steps, fmt.Sprintf("%s is the primary; the backup runs at low priority.", name))
-	}
-	return p
-}
-
-// runBackup implements pgha backup now.
-func (m *Manager) runBackup(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupRequest) (api.BackupResult, error) {
-	if v, _ := m.settings.get(); v.On && v.usesLocalRepos() {
-		return m.backUpToLocalRepos(ctx, n, r, v, req)
-	}
-	return m.backUpToExternalRepo(ctx, n, r, req)
-}
-
-func (m *Manager) backUpToExternalRepo(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupRequest) (api.BackupResult, error) {
-	o, err := m.observe(ctx, n)
-	if err != nil {
-		return api.BackupResult{}, err
-	}
-	name, kind, err := m.chooseNodeAndKind(o, req)
-	if err != nil {
-		return api.BackupResult{}, err
-	}
-	member, err := n.Member(name)
-	if err != nil {
-		return api.BackupResult{}, err
-	}
-	return backUpOnNode(ctx, n, r, member, kind)
-}
-
-// backUpOnNode takes a backup on m and reports its progress.
-func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Member, kind backupKind) (out api.BackupResult, err error) {
-	name := m.Name
-	r.Report("%s: making the backup (%s)", name, kind)
-	r.IfAborted("the backup on %s is incomplete; earlier backups are intact", name)
-	start, req := time.Now(), Request{Full: kind == kindFull, Routine: node.IsRoutineOn(ctx, m)}
-	backup, err := ops.WithProgress(r, name, func() (float64, string) {
-		p, _ := ProgressTask.RunOn(ctx, n, m, node.None{}) // BackupTask reports node failures
-		return p.Done, ""
-	}, func() (api.Backup, error) { return BackupTask.RunOn(ctx, n, m, req) })
-	if refusal, ok := errors.AsType[*cluster.Error](err); ok && refusal.Code == cluster.CodeConflict {
-		r.IfAborted("") // the backup never started
-	}
-	if err != nil {
-		return out, err
-	}
-	r.IfAborted("") // the backup of another node may have failed
-	if backup.Full && kind == kindIncremental {
-		kind = kindFull
-		r.Report("%s: took a full backup, because no earlier backup could serve as the base", name)
-	}
-	size, elapsed := config.FormatBytes(uint64(backup.Stored)), time.Since(start).Round(time.Second)
-	if backup.Damaged {
-		r.Report("%s: WARNING: %s (%s in %s)", name, backup.DamageText(), size, elapsed)
-	} else {
-		r.Report("%s: the backup %s is complete: %s in %s", name, backup.Label, size, elapsed)
-	}
-	if backup.Suspect != "" {
-		r.Report("%s: WARNING: this backup is suspect: %s", name, backup.Suspect)
-	}
-	if err := integrity.RecordBackup(ctx, n, name, backup); err != nil {
-		n.Log.Warn("cannot store which pages the backup has checked", "err", err)
-	}
-	n.Event(api.EventOperation, name, r.Actor(), "the backup %s completed (%s)", backup.Label, kind)
-	return api.BackupResult{Node: name, Backup: backup}, nil
 }

@@ -13,12 +13,21 @@ import (
 	"testing"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/ops/backup/archiving"
+	"pgha/internal/ops/backup/enable"
+	"pgha/internal/ops/backup/inventory"
+	"pgha/internal/ops/backup/repository"
+	"pgha/internal/ops/backup/settings"
+	"pgha/internal/ops/backup/take"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/kit/backuptest"
+	"pgha/tests/kit/errtest"
 	"pgha/tests/kit/must"
 )
 
@@ -79,39 +88,39 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	b := New(n,
 		Deps{User: func() *syscall.Credential { return user }, DatabaseSize: func(context.Context) (int64, error) { return 1 << 20, nil }})
 
-	req := ConnectRequest{Settings: Settings{Store: "file://" + store}, Secrets: Secrets{Passphrase: "open sesame"}}
-	_, err = b.connectRepo(t.Context(), req)
-	checkError(t, "a directory that the primary has not prepared", err, "the repository is empty")
+	req := enable.ConnectRequest{Settings: settings.Settings{Store: "file://" + store}, Secrets: settings.Secrets{Passphrase: "open sesame"}}
+	_, err = b.enabler.ConnectRepo(t.Context(), req)
+	errtest.Check(t, "a directory that the primary has not prepared", err, "the repository is empty")
 	req.Create = true
-	first, err := b.connectRepo(t.Context(), req)
+	first, err := b.enabler.ConnectRepo(t.Context(), req)
 	must.Succeed(t, err)
 	req.Create = false
-	if again, err := b.connectRepo(t.Context(), req); err != nil || again != first || first.Mark == "" {
+	if again, err := b.enabler.ConnectRepo(t.Context(), req); err != nil || again != first || first.Mark == "" {
 		t.Errorf("the same store is told by %q and %q, %v", first.Mark, again.Mark, err)
 	}
 	wrong := req
 	wrong.Secrets.Passphrase = "open barley"
-	_, err = b.connectRepo(t.Context(), wrong)
-	checkError(t, "another passphrase", err, "passphrase does not open")
+	_, err = b.enabler.ConnectRepo(t.Context(), wrong)
+	errtest.Check(t, "another passphrase", err, "passphrase does not open")
 	wrong.Settings.Store += "/missing"
-	_, err = b.connectRepo(t.Context(), wrong)
-	checkError(t, "a directory that is not there", err, "there is no directory")
+	_, err = b.enabler.ConnectRepo(t.Context(), wrong)
+	errtest.Check(t, "a directory that is not there", err, "there is no directory")
 
-	withEtcd(t, n)
-	must.Succeed(t, b.putSettings(t.Context(), storedSettings{On: true, Settings: req.Settings, Secrets: req.Secrets}, 0))
+	backuptest.WithEtcd(t, n)
+	must.Succeed(t, b.settings.Put(t.Context(), settings.Stored{On: true, Settings: req.Settings, Secrets: req.Secrets}, 0))
 	refresh(t, b)
 	must.Succeed(t, b.Reconcile(t.Context()))
-	sql("ALTER SYSTEM SET archive_command = '" + b.ArchiveCommand(nil) + "'")
+	sql("ALTER SYSTEM SET archive_command = '" + b.settings.ArchiveCommand(nil) + "'")
 	sql("SELECT pg_reload_conf()")
-	_, err = b.checkArchiving(t.Context(), node.None{})
+	_, err = b.enabler.CheckArchiving(t.Context(), node.None{})
 	must.Succeed(t, err)
 	for _, full := range []bool{true, false} {
-		backup, err := b.takeBackup(t.Context(), Request{Full: full})
+		backup, err := b.taker.TakeBackup(t.Context(), take.Request{Full: full})
 		if err != nil || backup.Full != full {
 			t.Fatalf("the backup: %+v, %v", backup, err)
 		}
 	}
-	list, err := b.ListRepository(t.Context())
+	list, err := b.inventory.ListRepository(t.Context())
 	if err != nil || len(list) != 2 {
 		t.Errorf("the backups: %+v, %v", list, err)
 	}
@@ -128,7 +137,7 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	awaitBacklog := func(description string, ok func(n int, last string) bool) {
 		t.Helper()
 		for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
-			r, err := ArchiveBacklog(data)
+			r, err := archiving.Backlog(data)
 			must.Succeed(t, err)
 			if ok(r.Waiting, r.Last) {
 				return
@@ -141,31 +150,38 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	awaitBacklog("WAL that waits", func(n int, last string) bool { return n > 0 && last < newest })
 	chown(store, user)
 	awaitBacklog("WAL that is stored", func(n int, last string) bool { return n == 0 && last >= newest })
-	gaps, _, err := findGaps(t.Context(), b.runner(paths.BackupConf()), externalRepo, mustInfo(t, b).Backups, segmentSize(data))
+	gaps, _, err := inventory.FindGaps(t.Context(), b.repos.Runner(paths.BackupConf()), repository.External, mustInfo(t, b).Backups, archiving.SegmentSize(data))
 	if err != nil || len(gaps) > 0 {
 		t.Errorf("WAL is missing: %+v, %v", gaps, err)
 	}
 
 	// Paused archiving resumes when the repository returns. Only a new full backup counts afterwards.
-	v, rev := b.settings.get()
+	v, rev := b.settings.Get()
 	v.Paused = true
-	must.Succeed(t, b.putSettings(t.Context(), v, rev))
+	must.Succeed(t, b.settings.Put(t.Context(), v, rev))
 	refresh(t, b)
-	v, rev = b.settings.get()
+	v, rev = b.settings.Get()
 	chown(store, &syscall.Credential{})
-	b.tryResumeArchiving(t.Context(), v, rev)
-	if refresh(t, b); b.ArchiveCommand(nil) != "/bin/true" {
-		t.Errorf("the repository is away, and archive_command is %s", b.ArchiveCommand(nil))
+	b.diskGuard.TryResumeArchiving(t.Context(), v, rev)
+	if refresh(t, b); b.settings.ArchiveCommand(nil) != "/bin/true" {
+		t.Errorf("the repository is away, and archive_command is %s", b.settings.ArchiveCommand(nil))
 	}
 	chown(store, user)
-	b.tryResumeArchiving(t.Context(), v, rev)
+	b.diskGuard.TryResumeArchiving(t.Context(), v, rev)
 	refresh(t, b)
-	rs := repoState{}
-	v, _ = b.settings.get()
-	b.scanRepo(t.Context(), &rs, v)
-	if v.Paused || v.Since.IsZero() || rs.status.LastFull != nil || rs.status.Problem != "" ||
-		decideDue(timetable{}, rs.history(), time.Now()) != kindFull {
-		t.Errorf("after the store was away: %+v, %+v", v, rs.status)
+	var requests []api.BackupRequest
+	record := func(_ context.Context, _ *node.Node, _ *ops.Run, req api.BackupRequest) (api.BackupResult, error) {
+		requests = append(requests, req)
+		return api.BackupResult{}, nil
+	}
+	must.Succeed(t, b.scheduler.Job(ops.NewRunner(n, nil, ops.Implement(api.OpBackupNow, 0, nil, record))).Run(t.Context()))
+	refresh(t, b)
+	v, _ = b.settings.Get()
+	if status := n.World().Backups; v.Paused || v.Since.IsZero() || status.LastFull != nil || status.Problem != "" {
+		t.Errorf("after the store was away: %+v, %+v", v, status)
+	}
+	if len(requests) != 1 || !requests[0].Full {
+		t.Errorf("after the store was away, the scheduler requests %+v, want one full backup", requests)
 	}
 
 	recreateDatabase := func() {
@@ -177,18 +193,18 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	}
 	recreateDatabase()
 	req.Create = true
-	_, err = b.connectRepo(t.Context(), req)
-	checkError(t, "a database that was never this cluster's", err, "the repository holds another database")
+	_, err = b.enabler.ConnectRepo(t.Context(), req)
+	errtest.Check(t, "a database that was never this cluster's", err, "the repository holds another database")
 	w := n.World()
 	setMajorChanged := func(at time.Time) {
 		w.MajorChangedAt = at
 		n.SetWorld(w)
 	}
 	setMajorChanged(time.Now().Add(-time.Hour))
-	_, err = b.connectRepo(t.Context(), req)
-	checkError(t, "backups that were made since the upgrade", err, "the repository holds another database")
+	_, err = b.enabler.ConnectRepo(t.Context(), req)
+	errtest.Check(t, "backups that were made since the upgrade", err, "the repository holds another database")
 	setMajorChanged(time.Now())
-	if again, err := b.connectRepo(t.Context(), req); err != nil || again == first {
+	if again, err := b.enabler.ConnectRepo(t.Context(), req); err != nil || again == first {
 		t.Errorf("after an upgrade to another major version while backups were off: %v", err)
 	}
 	if info := mustInfo(t, b); len(info.Backups) != 2 {
@@ -199,17 +215,18 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	recreateDatabase()
 	setMajorChanged(time.Now())
 	v.Since = time.Now().Add(-time.Hour)
-	b.scheduleRepo(t.Context(), ops.NewRunner(n, nil), &repoState{}, v)
+	b.settings.Set(v)
+	must.Succeed(t, b.scheduler.Job(ops.NewRunner(n, nil)).Run(t.Context()))
 	setMajorChanged(time.Time{})
-	if _, err := b.connectRepo(t.Context(), req); err != nil {
+	if _, err := b.enabler.ConnectRepo(t.Context(), req); err != nil {
 		t.Errorf("before the first backup of another major version: %v", err)
 	}
 }
 
 func mustInfo(t *testing.T, b *Manager) pgbackrest.Info {
 	t.Helper()
-	engine, repo := b.engine()
-	info, err := readRepoInfo(t.Context(), engine, repo)
+	engine, repo := b.repos.Engine()
+	info, err := repository.ReadInfo(t.Context(), engine, repo)
 	must.Succeed(t, err)
 	return info
 }

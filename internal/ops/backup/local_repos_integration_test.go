@@ -25,7 +25,12 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
+	"pgha/internal/ops/backup/repository"
+	"pgha/internal/ops/backup/settings"
+	"pgha/internal/ops/backup/take"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/kit/backuptest"
+	"pgha/tests/kit/errtest"
 	"pgha/tests/kit/must"
 )
 
@@ -61,7 +66,7 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 
 	key, err := cluster.NewSealingKey()
 	must.Succeed(t, err)
-	v := storedSettings{On: true, Disks: [localRepoCount]string{"n1", "n2"}, Since: time.Now().Add(-time.Minute)}
+	v := settings.Stored{On: true, Disks: [settings.LocalRepoCount]string{"n1", "n2"}, Since: time.Now().Add(-time.Minute)}
 	members := []cluster.Member{{Name: "n1", Role: cluster.RoleData, Addr: netip.MustParseAddr("127.0.0.1")},
 		{Name: "n2", Role: cluster.RoleData, Addr: netip.MustParseAddr("127.0.0.1")}}
 	newNode := func(name string) *Manager {
@@ -79,8 +84,8 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 		n.SetWorld(node.World{Members: members})
 		b := New(n, Deps{User: func() *syscall.Credential { return user }, Executable: program,
 			DatabaseSize: func(context.Context) (int64, error) { return 1 << 20, nil }})
-		b.settings.set(v)
-		_, err := b.writeConfig(paths.BackupConf(), v, nil)
+		b.settings.Set(v)
+		_, err := b.repos.WriteConfig(paths.BackupConf(), v, nil)
 		must.Succeed(t, err)
 		return b
 	}
@@ -117,9 +122,9 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	}
 	markReachable(b, "n2")
 	markReachable(other, "n1")
-	_, err = b.checkArchiving(t.Context(), node.None{})
+	_, err = b.enabler.CheckArchiving(t.Context(), node.None{})
 	must.Succeed(t, err)
-	if _, err := b.takeBackup(t.Context(), Request{Full: true}); err != nil {
+	if _, err := b.taker.TakeBackup(t.Context(), take.Request{Full: true}); err != nil {
 		t.Fatal(err)
 	}
 	info := mustInfo(t, b)
@@ -127,7 +132,7 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 		t.Fatalf("the backups: %+v", info)
 	}
 	archiveOf := func(repo int) pgbackrest.Archive {
-		a, err := b.runner(b.n.Paths.BackupConf()).Archive(t.Context(), repo, info.Backups[0].Archive)
+		a, err := b.repos.Runner(b.n.Paths.BackupConf()).Archive(t.Context(), repo, info.Backups[0].Archive)
 		must.Succeed(t, err)
 		return a
 	}
@@ -136,16 +141,16 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	}
 	// The other node backs up the primary's files.
 	file := other.n.Paths.BackupConf() + ".make"
-	_, err = other.writeConfig(file, v, func(c *pgbackrest.Config) {
+	_, err = other.repos.WriteConfig(file, v, func(c *pgbackrest.Config) {
 		c.Repos, c.Primary = c.Repos[1:], &pgbackrest.Primary{Host: "n1", DataDir: data, CopyFiles: true}
 	})
 	must.Succeed(t, err)
-	must.Succeed(t, other.runner(file).Backup(t.Context(), 2, true, nil))
+	must.Succeed(t, other.repos.Runner(file).Backup(t.Context(), 2, true, nil))
 
 	// The node becomes unreachable, and later receives the WAL that it missed.
-	b.startedAt = time.Now().Add(-time.Hour)
-	b.n.Peers.RecordReports(map[string]api.Report{"n2": {At: time.Now().Add(-2 * peerSilenceTimeout)}})
-	must.Succeed(t, b.reconcileLocalRepos(t.Context(), v, 0))
+	b.repos.StartedAt = time.Now().Add(-time.Hour)
+	b.n.Peers.RecordReports(map[string]api.Report{"n2": {At: time.Now().Add(-2 * repository.PeerSilenceTimeout)}})
+	must.Succeed(t, b.local.Reconcile(t.Context(), v, 0))
 	must.Succeed(t, b.Reconcile(t.Context()))
 	sql("CREATE TABLE orders AS SELECT 1 AS id")
 	missed, err := pgbackrest.ParseSegment(sql("SELECT pg_walfile_name(pg_switch_wal())"))
@@ -156,53 +161,53 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 		}
 	}
 	markReachable(b, "n2")
-	must.Succeed(t, b.reconcileLocalRepos(t.Context(), v, 0))
+	must.Succeed(t, b.local.Reconcile(t.Context(), v, 0))
 	if archiveOf(2).Segments[missed].IsZero() {
 		t.Errorf("%s is not on the disk that was away", missed)
 	}
 
 	// The primary's own disk is low. Its repository stays readable, and catches up when it has room.
-	b.trackRoom(v, diskuse.Space{Free: gb, Total: 10 * gb}, true)
+	b.repos.TrackRoom(v, diskuse.Space{Free: backuptest.GB, Total: 10 * backuptest.GB}, true)
 	must.Succeed(t, b.Reconcile(t.Context()))
 	sql("INSERT INTO orders VALUES (2)")
 	bypassed, err := pgbackrest.ParseSegment(sql("SELECT pg_walfile_name(pg_switch_wal())"))
 	must.Succeed(t, err)
-	must.Succeed(t, b.runner(b.n.Paths.BackupConf()).Check(t.Context()))
+	must.Succeed(t, b.repos.Runner(b.n.Paths.BackupConf()).Check(t.Context()))
 	if !archiveOf(1).Segments[bypassed].IsZero() || archiveOf(2).Segments[bypassed].IsZero() || len(mustInfo(t, b).Backups) != 1 {
 		t.Errorf("%s is not on the second disk alone, or the first has lost its backup", bypassed)
 	}
-	b.room.record("n1", diskuse.Roomy, time.Now().Add(roomDelay))
-	must.Succeed(t, b.reconcileLocalRepos(t.Context(), v, 0))
+	b.repos.Room.Record("n1", diskuse.Roomy, time.Now().Add(repository.RoomDelay))
+	must.Succeed(t, b.local.Reconcile(t.Context(), v, 0))
 	if archiveOf(1).Segments[bypassed].IsZero() {
 		t.Errorf("%s is not on the disk that has room again", bypassed)
 	}
 
 	// After a major upgrade during the outage, the former version's WAL is not copied.
-	stored, err := filepath.Glob(filepath.Join(localRepoDir(other.n), "ID/archive/main/*/*", missed.String()+"-*"))
+	stored, err := filepath.Glob(filepath.Join(repository.LocalDir(other.n), "ID/archive/main/*/*", missed.String()+"-*"))
 	must.Succeed(t, err)
 	must.Succeed(t, os.Remove(stored[0]))
 	for want, changed := range []time.Time{time.Now().Add(time.Minute), {}} {
 		b.n.SetWorld(node.World{Members: members, MajorChangedAt: changed})
-		if copied, err := b.backfillWAL(t.Context(), v, 2); err != nil || copied != want {
+		if copied, err := b.local.BackfillWAL(t.Context(), v, 2); err != nil || copied != want {
 			t.Errorf("the major version has changed at %s: %d files were brought, want %d; %v", changed, copied, want, err)
 		}
 	}
 
 	// With backups off, both disks can still be read, and the other node accepts no WAL.
 	v.On = false
-	b.settings.set(v)
-	other.settings.set(v)
-	if info, err := b.FormerRepositories()[0].Info(t.Context()); err != nil || len(info.Backups) != 2 {
+	b.settings.Set(v)
+	other.settings.Set(v)
+	if info, err := b.repos.FormerRepositories()[0].Info(t.Context()); err != nil || len(info.Backups) != 2 {
 		t.Errorf("the former repositories: %+v, %v", info, err)
 	}
 	restored := filepath.Join(socket, "restored")
-	must.Succeed(t, b.FormerRepositories()[0].Restore(t.Context(), pgbackrest.RestoreOptions{Repo: 2, Dir: restored}, nil))
-	must.Succeed(t, b.FormerRepositories()[0].Get(t.Context(), 2, missed.String(), filepath.Join(restored, "segment")))
-	_, err = other.startRemote(t.Context(), pgbackrest.RemoteRequest{Verb: "archive-push", Type: pgbackrest.RemoteRepo, Repo: 2, ID: "1-a"})
-	checkError(t, "archiving to a former repository", err, "backups are off")
+	must.Succeed(t, b.repos.FormerRepositories()[0].Restore(t.Context(), pgbackrest.RestoreOptions{Repo: 2, Dir: restored}, nil))
+	must.Succeed(t, b.repos.FormerRepositories()[0].Get(t.Context(), 2, missed.String(), filepath.Join(restored, "segment")))
+	_, err = other.channel.StartRemote(t.Context(), pgbackrest.RemoteRequest{Verb: "archive-push", Type: pgbackrest.RemoteRepo, Repo: 2, ID: "1-a"})
+	errtest.Check(t, "archiving to a former repository", err, "backups are off")
 	segment := filepath.Join(restored, missed.String())
 	must.Succeed(t, os.Rename(filepath.Join(restored, "segment"), segment))
-	if err := b.runner(b.n.Paths.BackupConf()).Push(t.Context(), segment); err == nil {
+	if err := b.repos.Runner(b.n.Paths.BackupConf()).Push(t.Context(), segment); err == nil {
 		t.Error("a WAL file counts as archived although the other node refused the connection")
 	}
 }
@@ -224,7 +229,7 @@ func connect(t *testing.T, from, to *Manager) {
 	}}
 	ctx, cancel := context.WithCancel(context.Background())
 	served := make(chan error, 1)
-	go func() { served <- from.ServeChannel(ctx) }()
+	go func() { served <- from.channel.Serve(ctx) }()
 	t.Cleanup(func() {
 		cancel()
 		must.Succeed(t, <-served)

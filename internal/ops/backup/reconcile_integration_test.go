@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
+	"pgha/internal/ops/backup/settings"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/must"
 )
@@ -20,10 +20,10 @@ func TestReconcileClearsInstallProblem(t *testing.T) {
 	_, err := os.Stat(pgbackrest.Program)
 	must.Succeed(t, err)
 	for _, on := range []bool{true, false} {
-		n, b := newNode(t, cluster.RoleData, nil, -1)
+		n, b := newNode(nil, -1)
 		n.Paths = config.Paths{Lib: t.TempDir(), Run: t.TempDir()}
-		b.deps.User = func() *syscall.Credential { return &syscall.Credential{} }
-		b.settings.set(storedSettings{On: on})
+		b.repos.User = func() *syscall.Credential { return &syscall.Credential{} }
+		b.settings.Set(settings.Stored{On: on})
 		n.Problem(api.CodeBackupInstall, errors.New("no network"))
 		_ = b.Reconcile(t.Context()) // fails without settings
 		if problem := n.Problems()[api.CodeBackupInstall.Label()]; problem != "" {

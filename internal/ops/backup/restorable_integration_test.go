@@ -18,6 +18,11 @@ import (
 	"pgha/internal/base/host"
 	"pgha/internal/model/clocks"
 	"pgha/internal/model/config"
+	"pgha/internal/ops/backup/dates"
+	"pgha/internal/ops/backup/deletion"
+	"pgha/internal/ops/backup/repository"
+	"pgha/internal/ops/backup/settings"
+	"pgha/internal/ops/backup/take"
 	"pgha/internal/pg/datacheck"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgtool"
@@ -45,9 +50,9 @@ func TestRepositoryLifecycle(t *testing.T) {
 	data, socket := mkdir(dir+"/data"), mkdir(n.Paths.PostgresSocket())
 	n.Config.Postgres.DataDir, n.Config.Ports.Postgres = data, 5432
 	var retention []string
-	b.deps.User = func() *syscall.Credential { return user }
-	b.deps.DatabaseSize = func(context.Context) (int64, error) { return 1 << 20, nil }
-	b.deps.Command = func(ctx context.Context, path string, args ...string) *exec.Cmd {
+	b.repos.User = func() *syscall.Credential { return user }
+	b.repos.DatabaseSize = func(context.Context) (int64, error) { return 1 << 20, nil }
+	b.repos.Command = func(ctx context.Context, path string, args ...string) *exec.Cmd {
 		if slices.Contains(args, "backup") {
 			args = append(args, retention...)
 		}
@@ -57,7 +62,7 @@ func TestRepositoryLifecycle(t *testing.T) {
 	}
 	versions, err := host.PostgresBinDirs()
 	must.Succeed(t, err)
-	tools := pgtool.Tools{BinDir: versions[0].BinDir, Command: b.deps.Command, Dir: "/"}
+	tools := pgtool.Tools{BinDir: versions[0].BinDir, Command: b.repos.Command, Dir: "/"}
 	run := func(program string, args ...string) string {
 		out, err := tools.Run(context.WithoutCancel(ctx), program, args...)
 		must.Succeed(t, err)
@@ -65,22 +70,24 @@ func TestRepositoryLifecycle(t *testing.T) {
 	}
 	sql := func(text string) string { return run("psql", "-h", socket, "-U", "postgres", "-AtXc", text) }
 	configure := func(on bool, name string) {
-		_, rev := b.settings.get()
-		must.Succeed(t, b.putSettings(ctx,
-			storedSettings{On: on, Settings: Settings{Store: "file://" + dir + "/" + name}, Secrets: Secrets{Passphrase: name}}, rev))
+		_, rev := b.settings.Get()
+		must.Succeed(t, b.settings.Put(ctx,
+			settings.Stored{On: on, Settings: settings.Settings{Store: "file://" + dir + "/" + name}, Secrets: settings.Secrets{Passphrase: name}}, rev))
 		refresh(t, b)
 		must.Succeed(t, b.Reconcile(ctx))
 	}
 	backUp := func(full bool) api.Backup {
-		backup, err := b.takeBackup(ctx, Request{Full: full})
+		backup, err := b.taker.TakeBackup(ctx, take.Request{Full: full})
 		must.Succeed(t, err)
 		return backup
 	}
 	status := func() *api.Backups {
-		var rs repoState
-		v, _ := b.settings.get()
-		b.scanRepo(ctx, &rs, v)
-		return rs.status.With(&api.ArchiveReport{}, time.Now().Add(time.Hour))
+		engine, repo := b.repos.Engine()
+		contents, err := b.inventory.ReadContents(ctx, engine, repo, mustInfo(t, b).Backups)
+		must.Succeed(t, err)
+		v, _ := b.settings.Get()
+		found := b.inventory.BuildStatus(ctx, engine, v, contents)
+		return found.With(&api.ArchiveReport{}, time.Now().Add(time.Hour))
 	}
 	run("initdb", "-D", data, "--wal-segsize=1", "--data-checksums", "--no-sync", "-U", "postgres", "-A", "trust")
 	run("pg_ctl", "start", "-D", data, "-s", "-w", "-l", socket+"/log", "-o", fmt.Sprintf(
@@ -89,7 +96,7 @@ func TestRepositoryLifecycle(t *testing.T) {
 	t.Cleanup(func() { run("pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
 	mkdir(dir + "/first")
 	configure(true, "first")
-	must.Succeed(t, b.runner(n.Paths.BackupConf()).CreateStanza(ctx))
+	must.Succeed(t, b.repos.Runner(n.Paths.BackupConf()).CreateStanza(ctx))
 	sql("CREATE TABLE orders AS SELECT generate_series(1, 100) AS id")
 	good := backUp(true)
 
@@ -132,12 +139,12 @@ func TestRepositoryLifecycle(t *testing.T) {
 	w := n.World()
 	w.Data = map[string]api.DataState{"n1": {Intact: good.Ended, Damage: []datacheck.Finding{{Fault: datacheck.MissingPages}}}}
 	n.SetWorld(w)
-	if b.reclaimSpace(ctx, func() deletionFacts { return deletionFacts{shortfall: 1} }) {
+	if b.deleter.ReclaimSpace(ctx, func() deletion.Facts { return deletion.Facts{Shortfall: 1} }) {
 		t.Errorf("a claimed backup was deleted: %+v", mustInfo(t, b).Backups)
 	}
 	claim.Release()
-	for b.reclaimSpace(ctx, func() deletionFacts {
-		return deletionFacts{retention: day, now: time.Now().Add(100 * day), clock: clocks.Verdict{State: clocks.Confirmed}, shortfall: 1}
+	for b.deleter.ReclaimSpace(ctx, func() deletion.Facts {
+		return deletion.Facts{Retention: dates.Day, Now: time.Now().Add(100 * dates.Day), Clock: clocks.Verdict{State: clocks.Confirmed}, Shortfall: 1}
 	}) {
 		t.Log("a backup was deleted")
 	}
@@ -145,9 +152,9 @@ func TestRepositoryLifecycle(t *testing.T) {
 	if len(left) != 2 || left[0].Label != good.Label || left[1].Label != newest.Label {
 		t.Fatalf("the backups that are left: %+v", left)
 	}
-	archive, err := b.runner(n.Paths.BackupConf()).Archive(ctx, externalRepo, left[0].Archive)
+	archive, err := b.repos.Runner(n.Paths.BackupConf()).Archive(ctx, repository.External, left[0].Archive)
 	must.Succeed(t, err)
-	walBefore, err := b.measureWAL(left)
+	walBefore, err := b.deleter.MeasureWAL(left)
 	must.Succeed(t, err)
 	if gaps := pgbackrest.FindGaps(archive, left, 1<<20); len(gaps) > 0 || walBefore[newest.Label] == 0 {
 		t.Errorf("the WAL after the good backup is incomplete: %+v", gaps)
@@ -156,21 +163,21 @@ func TestRepositoryLifecycle(t *testing.T) {
 	// A restore has left the first timeline before the newest backup, so only the oldest one leads to the present.
 	history := filepath.Join(socket, "00000002.history")
 	must.Succeed(t, os.WriteFile(history, fmt.Appendf(nil, "1\t0/%X\tat restore point\n", left[0].StopLSN), 0o644))
-	must.Succeed(t, b.runner(n.Paths.BackupConf()).Push(ctx, history))
+	must.Succeed(t, b.repos.Runner(n.Paths.BackupConf()).Push(ctx, history))
 	w.Data, n.Config.Postgres.BinDir = nil, tools.BinDir
 	n.SetWorld(w)
-	if b.reclaimSpace(ctx, func() deletionFacts { return deletionFacts{shortfall: 1} }) {
+	if b.deleter.ReclaimSpace(ctx, func() deletion.Facts { return deletion.Facts{Shortfall: 1} }) {
 		t.Fatal("the only backup of the current timeline was deleted")
 	}
 
 	configure(false, "first")
-	if former := b.FormerRepositories(); len(former) != 1 || former[0].Push(ctx, "x") == nil {
+	if former := b.repos.FormerRepositories(); len(former) != 1 || former[0].Push(ctx, "x") == nil {
 		t.Fatalf("former repositories while backups are off: %v", former)
 	}
 	configure(true, "second")
 	restored := mkdir(dir + "/restored")
-	must.Succeed(t, b.FormerRepositories()[0].Restore(ctx,
-		pgbackrest.RestoreOptions{Repo: externalRepo, Dir: restored, Backup: good.Label}, nil))
+	must.Succeed(t, b.repos.FormerRepositories()[0].Restore(ctx,
+		pgbackrest.RestoreOptions{Repo: repository.External, Dir: restored, Backup: good.Label}, nil))
 	if control, err := tools.ReadControl(ctx, restored); err != nil || control.SegmentSize != 1<<20 || !control.Checksums {
 		t.Errorf("restored from the former repository: %+v, %v", control, err)
 	}

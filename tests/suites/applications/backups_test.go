@@ -19,7 +19,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
-	"pgha/internal/ops/backup"
+	"pgha/internal/ops/backup/settings"
 	"pgha/internal/ops/restore/check"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/clustertest"
@@ -192,7 +192,7 @@ func testBackupSchedule(t *testing.T, c *clustertest.Cluster, repoDir string) {
 			}
 		}
 		put(check.Key, api.RestoreCheck{Node: old, Started: start.AddDate(0, 0, -8)})
-		put(backup.KeyStatus, backupStatus)
+		put(settings.KeyStatus, backupStatus)
 		s = c.AwaitStatus(t, next, "the restore check that is due",
 			func(s api.Status) bool { return s.Backups.Check != nil && s.Backups.Check.Started.After(start) })
 		if s.Backups.Check.Problem != "" || s.Backups.Check.Size == 0 {

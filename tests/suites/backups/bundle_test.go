@@ -13,7 +13,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
-	"pgha/internal/ops/backup"
+	"pgha/internal/ops/backup/recoverybundle"
 	"pgha/internal/ops/recovery"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/cache"
@@ -40,7 +40,7 @@ func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 	clustertest.Must(t, r.CreateApp(timeoutCtx(t, waitTimeout), "n1"))
 	repoDir, movedDir := clustertest.RepositoryDir(t), clustertest.RepositoryDir(t)
 	r.MustRun(t, "n1", "backup", "on", "--yes", "--at", clustertest.DistantBackupTime(), "file://"+repoDir)
-	key, err := backup.ParseRecoveryKey(r.MustRun(t, "n2", "backup", "key")) // n2's bundle stays in the repository, and becomes outdated
+	key, err := recoverybundle.ParseRecoveryKey(r.MustRun(t, "n2", "backup", "key")) // n2's bundle stays in the repository, and becomes outdated
 	clustertest.Must(t, err)
 
 	r.Query(t, "n1", "CREATE TABLE orders AS SELECT generate_series(1, 100) AS id")
@@ -108,7 +108,7 @@ func statsPassword(t *testing.T, r testRig, name string) string {
 }
 
 // openRepository reads a cluster's repository from outside its hosts.
-func openRepository(t *testing.T, key backup.RecoveryKey, program string) (pgbackrest.Runner, int) {
+func openRepository(t *testing.T, key recoverybundle.RecoveryKey, program string) (pgbackrest.Runner, int) {
 	t.Helper()
 	uid, gid, _, err := host.LookupUser("postgres")
 	clustertest.Must(t, err)

@@ -14,7 +14,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/azure"
-	"pgha/internal/ops/backup"
+	"pgha/internal/ops/backup/recoverybundle"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/clustertest"
 	"pgha/tests/kit/objectstore"
@@ -73,7 +73,7 @@ func (r azureRig) awaitStoredKey(t *testing.T, host string, want pgbackrest.Key)
 	t.Helper()
 	r.AwaitStatus(t, host, "the expected access key", func(api.Status) bool {
 		text, _ := r.Pgha(timeoutCtx(t, waitTimeout), host, "backup", "key") // fails while the node's settings are outdated
-		key, err := backup.ParseRecoveryKey(text)
+		key, err := recoverybundle.ParseRecoveryKey(text)
 		return err == nil && key.Secrets.Key == want
 	})
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"pgha/internal/ops/backup"
+	"pgha/internal/ops/backup/recoverybundle"
 	"pgha/tests/kit/machine"
 )
 
@@ -37,7 +37,7 @@ func (h *singleHostSuite) testUserDataStaysOnline(t *testing.T) {
 		"pgha init --yes",
 		"pgha init --dry-run",
 		"pgha init --yes --no-service",
-		"pgha init --yes --restore " + backup.RecoveryKey{Store: "/srv/backups"}.String(),
+		"pgha init --yes --restore " + recoverybundle.RecoveryKey{Store: "/srv/backups"}.String(),
 		"pgha join --yes --secret-file setup/join.secret --server " + peer,
 		"pgha up --yes --wait 1s --file setup/cluster.yml",
 	} {

@@ -10,7 +10,7 @@ import (
 
 	"pgha/api"
 	model "pgha/internal/model/cluster"
-	"pgha/internal/ops/backup"
+	"pgha/internal/ops/backup/settings"
 	"pgha/tests/kit/clustertest"
 	"pgha/tests/kit/lab"
 )
@@ -129,7 +129,7 @@ func (r *scheduledRun) makeCheckDue(ctx context.Context, s api.Status) error {
 		return err
 	}
 	defer etcd.Close()
-	_, err = etcd.Put(ctx, model.NewStore(nil, s.ClusterID).Prefix()+backup.KeyStatus, string(value))
+	_, err = etcd.Put(ctx, model.NewStore(nil, s.ClusterID).Prefix()+settings.KeyStatus, string(value))
 	return err
 }
 

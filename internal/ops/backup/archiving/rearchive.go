@@ -1,0 +1,104 @@
+package archiving
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/pgdata"
+)
+
+// Rearchive marks the WAL that the former primary has not archived as ready in a replica's data directory, and returns the file
+// names. It must run before the promotion, because a later checkpoint may delete the files. For last, see [decideUnarchived]. It
+// is idempotent.
+func Rearchive(dataDir, last string) ([]string, error) {
+	wal := filepath.Join(dataDir, "pg_wal")
+	status := filepath.Join(wal, "archive_status")
+	present, err := ListTrimSuffix(wal, "")
+	if err != nil {
+		return nil, err
+	}
+	marked, err := ListTrimSuffix(status, ".done")
+	if err != nil {
+		return nil, err
+	}
+	dir, err := fsx.OpenRoot(status)
+	if err != nil {
+		return nil, fmt.Errorf("list unarchived WAL: %w", err)
+	}
+	defer func() { _ = dir.Close() }()
+	files := slices.DeleteFunc(decideUnarchived(marked, present, last), func(name string) bool { return isPlaceholder(wal, name) })
+	for _, name := range files {
+		now := time.Now()
+		// The backlog's age is read from the modification time.
+		if err := errors.Join(dir.Chtimes(name+".done", now, now), dir.Rename(name+".done", name+".ready")); err != nil {
+			return nil, fmt.Errorf("queue a WAL file for archiving: %w", err)
+		}
+	}
+	if len(files) == 0 {
+		return nil, nil
+	}
+	return files, fsx.SyncDir(status)
+}
+
+// isPlaceholder recognizes the history file of a skipped timeline. The repository may hold a real one with that name.
+func isPlaceholder(wal, name string) bool {
+	if !strings.HasSuffix(name, ".history") {
+		return false
+	}
+	text, err := fsx.ReadFile(filepath.Join(wal, name))
+	return err == nil && (len(text) == 0 || string(text) == pgdata.TimelinePlaceholder)
+}
+
+// ListTrimSuffix returns the file names in dir that end with suffix, without the suffix.
+func ListTrimSuffix(dir, suffix string) ([]string, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, fmt.Errorf("list unarchived WAL: %w", err)
+	}
+	var out []string
+	for _, e := range entries {
+		if name, ok := strings.CutSuffix(e.Name(), suffix); ok {
+			out = append(out, name)
+		}
+	}
+	return out, nil
+}
+
+// maxUnarchived limits rearchiving to 2 GB of WAL when the lost primary's archive position is unknown.
+const maxUnarchived = 128
+
+// decideUnarchived returns the files in a replica's pg_wal that it must archive after promotion. PostgreSQL marks received WAL as
+// archived, although the primary may be lost before archiving it. last is the newest file known to be archived, or "". Archiving
+// a file twice is harmless.
+func decideUnarchived(marked, present []string, last string) []string {
+	var wal, histories []string
+	exists := make(map[string]bool, len(present)) // there may be tens of thousands, and a promotion waits
+	for _, name := range present {
+		exists[name] = true
+	}
+	for _, name := range marked {
+		switch {
+		case !exists[name]:
+		case walFileRE.MatchString(name):
+			wal = append(wal, name)
+		case strings.HasSuffix(name, ".history"): // small, and restores need it
+			histories = append(histories, name)
+		}
+	}
+	slices.SortFunc(wal, func(a, b string) int { return strings.Compare(WALSortKey(a), WALSortKey(b)) })
+	// A companion file such as NAME.backup is archived after its WAL segment.
+	last, _, _ = strings.Cut(last, ".")
+	if walFileRE.MatchString(last) {
+		wal = slices.DeleteFunc(wal, func(name string) bool { return WALSortKey(name) <= WALSortKey(last) })
+	} else {
+		wal = wal[max(0, len(wal)-maxUnarchived):]
+	}
+	slices.Sort(histories)
+	return append(histories, wal...)
+}

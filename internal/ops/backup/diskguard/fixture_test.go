@@ -1,0 +1,14 @@
+package diskguard
+
+import (
+	"pgha/internal/node"
+	"pgha/internal/ops/backup/archiving"
+	"pgha/internal/ops/backup/deletion"
+	"pgha/tests/kit/backuptest"
+)
+
+// newNode returns a node n1 whose repository is engine and has free bytes. With a nil engine, backups are off.
+func newNode(engine *backuptest.Engine, free int64) (*node.Node, *Guard) {
+	n, cache, repos := backuptest.NewNode(engine, free)
+	return n, New(n, cache, repos, archiving.New(n, cache), deletion.New(n, cache, repos, nil))
+}

@@ -1,0 +1,41 @@
+// Package enable turns backups on and off: pgha backup on, pgha backup off, and the default backups that start when a second data
+// node has joined.
+//
+// Invariants:
+//
+//   - An external repository is tested from the data nodes before the settings change.
+//   - Another tool's archiving is never replaced.
+//   - Turning backups off deletes no backup, and keeps the passphrase.
+//   - While a restore overwrites the database, only the access key may change.
+package enable
+
+import (
+	"context"
+	"sync"
+
+	"pgha/internal/node"
+	"pgha/internal/ops/backup/localrepo"
+	"pgha/internal/ops/backup/repository"
+	"pgha/internal/ops/backup/settings"
+	"pgha/internal/ops/backup/take"
+)
+
+// Enabler implements the operations and tasks that turn backups on and off.
+type Enabler struct {
+	n        *node.Node
+	settings *settings.Cache
+	repos    *repository.Access
+	local    *localrepo.Maintainer
+	taker    *take.Taker
+	install  func(context.Context) error // installs pgBackRest if it is missing
+
+	probeMu sync.Mutex // held while a repository is tested
+}
+
+// New returns an Enabler. It starts no background work.
+func New(
+	n *node.Node, cache *settings.Cache, repos *repository.Access, local *localrepo.Maintainer, taker *take.Taker,
+	install func(context.Context) error,
+) *Enabler {
+	return &Enabler{n: n, settings: cache, repos: repos, local: local, taker: taker, install: install}
+}

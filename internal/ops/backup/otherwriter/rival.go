@@ -1,0 +1,109 @@
+package otherwriter
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/pgdata"
+	"pgha/internal/base/stall"
+	"pgha/internal/node/selffence"
+	"pgha/internal/ops/backup/dates"
+	"pgha/internal/ops/backup/recoverybundle"
+	"pgha/internal/ops/backup/repository"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// A copy of a node, or the cluster itself before its hosts were reverted, may have written to the repository.
+
+const (
+	// keyRivals, followed by a generation's ID, records a verdict of [selffence.DecideRival]. The WAL that proved it will expire.
+	keyRivals = "rivals/"
+	// rivalStallLimit is no timeout, because the list of WAL grows with the archive.
+	rivalStallLimit = 10 * time.Minute
+)
+
+// decideKeptArchiving reports whether a cluster on a timeline was archiving at a time.
+func decideKeptArchiving(a pgbackrest.Archive, timeline uint32, at, now time.Time) bool {
+	var times []time.Time
+	for s, archived := range a.Segments {
+		if s.Timeline <= timeline { // a new generation takes a higher timeline
+			times = append(times, archived)
+		}
+	}
+	slices.SortFunc(times, time.Time.Compare)
+	next, _ := slices.BinarySearchFunc(times, at, time.Time.Compare)
+	switch {
+	case len(times) == 0:
+		return false
+	case next == 0: // that WAL has expired; hosts that were lost would have found the generation right after their start
+		return times[len(times)-1].Sub(times[0]) > time.Hour
+	case next == len(times):
+		return now.Sub(times[next-1]) <= pgbackrest.MaxPause
+	}
+	return times[next].Sub(times[next-1]) <= pgbackrest.MaxPause
+}
+
+// isRival applies [selffence.DecideRival] to a generation in the repository.
+func (d *Detector) isRival(ctx context.Context, store recoverybundle.Attacher, g selffence.Generation) (bool, error) {
+	engine, ok := store.(interface {
+		repository.Engine
+		repository.ArchiveLister
+	})
+	if !ok || g.TookOver || !g.Replaces(d.generation()) {
+		return false, nil
+	}
+	etcd, err := d.n.Etcd()
+	if err != nil {
+		return false, err
+	}
+	ctx, cancel := stall.WithLimit(ctx, rivalStallLimit)
+	defer cancel()
+	key := d.settings.EtcdKey(keyRivals + g.ID)
+	if known, err := etcd.Get(ctx, key); err != nil || known.Count > 0 {
+		return err == nil, err
+	}
+	archive, err := currentArchive(ctx, engine, repository.External)
+	if err != nil {
+		return false, err
+	}
+	stored, err := engine.Archive(ctx, repository.External, archive)
+	if err != nil {
+		return false, err
+	}
+	timeline := uint32(pgdata.NewestTimeline(d.n.Config.Postgres.DataDir))
+	if timeline == 0 { // none of the archived WAL would count as this cluster's, which would then stop
+		return false, fmt.Errorf("%s has no readable WAL", d.n.Config.Postgres.DataDir)
+	}
+	if !selffence.DecideRival(g, decideKeptArchiving(stored, timeline, g.At, dates.Now(d.n))) {
+		return false, nil
+	}
+	_, err = etcd.Put(ctx, key, "true")
+	return true, err
+}
+
+// currentArchive returns the archive of a repository's last backup.
+func currentArchive(ctx context.Context, engine repository.Engine, repo int) (string, error) {
+	info, err := repository.ReadInfo(ctx, engine, repo)
+	if err != nil {
+		return "", err
+	}
+	if len(info.Backups) == 0 {
+		return "", errors.New("the repository has no backup")
+	}
+	return info.Backups[len(info.Backups)-1].Archive, nil
+}
+
+// reportRival raises the alarm, or clears it for nil.
+func (d *Detector) reportRival(g *selffence.Generation) {
+	var err error
+	if g != nil {
+		err = fmt.Errorf("%s or a copy of it began generation %d at %s and has written to the backup repository, "+
+			"so a restore may return its data", g.By, g.Number, g.At.Local().Format(time.DateTime))
+	}
+	const remedy = "power that host off, then run pgha backup on with a new path (pgha help vm-backups)"
+	d.n.RecordCondition(api.Condition{Code: api.CodeRivalGeneration, Remedy: remedy}, err)
+}

@@ -1,0 +1,69 @@
+package repository
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// Engine backs up the local PostgreSQL to a repository. [pgbackrest.Runner] implements it.
+type Engine interface {
+	Info(ctx context.Context) (pgbackrest.Info, error)
+	Backup(ctx context.Context, repo int, full bool, progress pgbackrest.Progress) error
+	Remove(ctx context.Context, repo int, label string) error
+}
+
+// ArchiveLister is implemented by [pgbackrest.Runner].
+type ArchiveLister interface {
+	Archive(ctx context.Context, repo int, archive string) (pgbackrest.Archive, error)
+}
+
+// ReadInfo returns the engine's Info with the backups of one repository only.
+func ReadInfo(ctx context.Context, engine Engine, repo int) (pgbackrest.Info, error) {
+	info, err := engine.Info(ctx)
+	if err != nil {
+		return info, err
+	}
+	for _, r := range info.Repos {
+		if r.Number == repo && r.Problem != nil {
+			return info, r.Problem
+		}
+	}
+	var inRepo []pgbackrest.Backup
+	for _, backup := range info.Backups {
+		if backup.Repo == repo {
+			inRepo = append(inRepo, backup)
+		}
+	}
+	info.Backups = inRepo
+	return info, nil
+}
+
+func ToAPIBackup(b pgbackrest.Backup) api.Backup {
+	return api.Backup{
+		Label: b.Label, Full: b.Full, Started: b.Start, Ended: b.Stop, Timeline: b.From.Timeline,
+		Size: b.Size, Stored: b.StoredSize, Needs: b.DependsOn, Damaged: b.Damaged, Suspect: b.Suspect, DamagedWAL: b.DamagedWAL,
+	}
+}
+
+// SinceLastFull returns the last full backup and its successors. WAL that is missing before them is permanently lost.
+func SinceLastFull(backups []pgbackrest.Backup) []pgbackrest.Backup {
+	for i, backup := range slices.Backward(backups) {
+		if backup.Full {
+			return backups[i:]
+		}
+	}
+	return nil
+}
+
+// ToRefusal converts a pgBackRest error to a refusal, which other nodes forward unchanged.
+func ToRefusal(err error) error {
+	if e, ok := errors.AsType[*pgbackrest.Error](err); ok {
+		return cluster.Errorf(cluster.CodeConflict, "%s", e.Message)
+	}
+	return err
+}

@@ -1,0 +1,81 @@
+package repository
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"pgha/internal/ops/backup/settings"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// formerSuffix is part of the name of a former repository's configuration file.
+const formerSuffix = ".former-"
+
+// FormerRepository reads a repository that no longer receives WAL.
+type FormerRepository struct {
+	Reader
+	location string
+}
+
+// String returns the repository's location for messages, for example "in file:///mnt/store".
+func (f FormerRepository) String() string { return f.location }
+
+// Push always fails: WAL of a later time must not be added to a former repository.
+func (f FormerRepository) Push(context.Context, string) error {
+	return fmt.Errorf("WAL is no longer archived %s", f.location)
+}
+
+// FormerRepositories returns the repositories that no longer receive WAL, newest first. Each has its own configuration file,
+// which archive_command does not read.
+func (a *Access) FormerRepositories() (out []FormerRepository) {
+	current, _ := a.settings.Get()
+	for _, l := range current.FormerRepos() {
+		v := settings.Stored{Settings: l.Settings, Secrets: l.Secrets, Disks: l.Disks}
+		disks := localRepos(a.n, l.Disks, settings.MaxRetentionDays, func(name string) bool {
+			return slices.Contains(a.n.DataNodes(), name) && a.NodeState(name).SilentFor < PeerSilenceTimeout
+		})
+		if v.UsesLocalRepos() && len(disks) == 0 {
+			continue
+		}
+		if v.Secrets.Key.IsIdentity() && a.cachedSAS(sasScopeOf(v)).isDue(time.Now()) {
+			_ = a.RenewSAS(context.Background(), sasScopeOf(v)) // logs a failure; the previous SAS may still be valid
+		}
+		file := a.formerConfigPath(l)
+		if _, err := a.WriteConfig(file, v, func(c *pgbackrest.Config) {
+			if v.UsesLocalRepos() {
+				c.Repos = disks // includes a disk that is too full to receive WAL
+			}
+		}); err != nil {
+			a.n.Log.Warn("cannot configure a former backup repository", "place", v.DescribeLocation(), "err", err)
+			continue
+		}
+		out = append(out, FormerRepository{Reader{a.Runner(file), v.RepoNumber(a.n.Config.Name)}, v.DescribeLocation()})
+	}
+	return out
+}
+
+// formerConfigPath depends only on the repository, because a running recovery has the path in its restore_command.
+func (a *Access) formerConfigPath(l settings.Location) string {
+	if l.Remote {
+		return a.n.Paths.BackupConf() + formerSuffix + "site"
+	}
+	return fmt.Sprintf("%s%s%.6x", a.n.Paths.BackupConf(), formerSuffix, sha256.Sum256([]byte(l.Settings.Store)))
+}
+
+// RemoveForgottenConfigs deletes the files, and thus the keys, of repositories that the cluster no longer remembers.
+func (a *Access) RemoveForgottenConfigs(v settings.Stored) error {
+	known := append(v.FormerRepos(), v.Location())
+	files, err := filepath.Glob(a.n.Paths.BackupConf() + formerSuffix + "*")
+	for _, file := range files {
+		if !slices.ContainsFunc(known, func(l settings.Location) bool { return a.formerConfigPath(l) == file }) {
+			err = errors.Join(err, os.RemoveAll(file))
+		}
+	}
+	return errors.Join(err, os.RemoveAll(a.n.Paths.BackupConf()+ownSuffix))
+}

@@ -1,0 +1,150 @@
+package repository
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"pgha/internal/base/azure"
+	"pgha/internal/base/fsx"
+	"pgha/internal/ops/backup/settings"
+	"pgha/internal/pg/pgbackrest"
+)
+
+const sasRequestTimeout = 20 * time.Second
+
+// SASScope is the repository and the managed identity for which a SAS is issued.
+type SASScope struct {
+	Store string         `json:"store"`
+	Key   pgbackrest.Key `json:"key"`
+}
+
+func sasScopeOf(s settings.Stored) SASScope { return SASScope{s.Settings.Store, s.Secrets.Key} }
+
+// Request obtains a new SAS from Azure. configDir is pgha's configuration directory.
+func (s SASScope) Request(ctx context.Context, configDir string) (azure.SAS, error) {
+	store, err := pgbackrest.ParseStore(s.Store)
+	if err != nil {
+		return azure.SAS{}, err
+	}
+	metadata, err := azure.FindMetadata(configDir)
+	if err != nil {
+		return azure.SAS{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, sasRequestTimeout)
+	defer cancel()
+	return metadata.NewSAS(ctx, s.Key.ClientID(), store.Container())
+}
+
+// Both are fractions of a SAS's lifetime: an hour and a day of 6 days. Early renewal leaves a long backup nearly the whole
+// lifetime, because a running pgBackRest does not read its configuration again.
+const renewalDivisor, warningDivisor = 144, 6
+
+// The delays after a failed request, with and without a valid SAS.
+const sasRetryDelay, urgentSASRetryDelay = time.Minute, 5 * time.Second
+
+// missingSAS is configured until the node has a SAS. Archiving then fails and PostgreSQL retains the WAL; an outdated
+// configuration would send the WAL to a former repository.
+const missingSAS = "sr=c&sig=not-yet-issued"
+
+// sasState is this node's SAS for one scope. The SAS is never sent to etcd or to another node.
+type sasState struct {
+	Scope SASScope  `json:"scope"`
+	SAS   azure.SAS `json:"sas"`
+
+	failure  error // of the last request
+	failedAt time.Time
+}
+
+func (s sasState) isOlderThan(divisor time.Duration, now time.Time) bool {
+	return now.Before(s.SAS.Issued) || now.Sub(s.SAS.Issued) >= s.SAS.Expires.Sub(s.SAS.Issued)/divisor
+}
+
+func (s sasState) isDue(now time.Time) bool {
+	delay := sasRetryDelay
+	if !now.Before(s.SAS.Expires) {
+		delay = urgentSASRetryDelay
+	}
+	return s.Scope.Key.IsIdentity() && s.isOlderThan(renewalDivisor, now) && now.Sub(s.failedAt) >= delay
+}
+
+// problem returns an error if renewal has failed for long, or has left the node without a valid SAS.
+func (s sasState) problem(now time.Time) error {
+	switch {
+	case s.failure == nil || !s.isOlderThan(warningDivisor, now):
+		return nil
+	case now.Before(s.SAS.Expires):
+		return fmt.Errorf("the SAS for the repository expires at %s UTC and cannot be renewed: %w",
+			s.SAS.Expires.UTC().Format(time.DateTime), s.failure)
+	}
+	return fmt.Errorf("this node has no valid SAS and cannot use the repository: %w", s.failure)
+}
+
+// sasCache holds the SAS of the current repository, of former repositories, and of a repository under test.
+type sasCache struct {
+	mu       sync.Mutex
+	states   map[SASScope]sasState
+	renewing atomic.Bool
+}
+
+// sasFile keeps the current repository's SAS across a reboot, after which the metadata service may be unavailable.
+func (a *Access) sasFile() string { return filepath.Join(a.n.Paths.Backup(), "sas.json") }
+
+func (a *Access) cachedSAS(scope SASScope) sasState {
+	a.sas.mu.Lock()
+	defer a.sas.mu.Unlock()
+	if a.sas.states == nil {
+		a.sas.states = map[SASScope]sasState{}
+		var saved sasState
+		if fsx.ReadJSON(a.sasFile(), &saved) == nil { // the next renewal replaces a damaged file
+			a.sas.states[saved.Scope] = saved
+		}
+	}
+	s := a.sas.states[scope]
+	s.Scope = scope
+	return s
+}
+
+// RenewSAS requests a new SAS. After a failure, the previous SAS stays in use.
+func (a *Access) RenewSAS(ctx context.Context, scope SASScope) error {
+	sas, err := scope.Request(ctx, a.n.Paths.Etc)
+	s := sasState{Scope: scope, SAS: sas}
+	if before := a.cachedSAS(scope); err != nil {
+		if before.failure == nil {
+			a.n.Log.Warn("cannot obtain a SAS with the managed identity", "repository", scope.Store, "err", err)
+		}
+		s.SAS, s.failure, s.failedAt = before.SAS, err, time.Now()
+	}
+	a.sas.mu.Lock()
+	defer a.sas.mu.Unlock()
+	a.sas.states[scope] = s
+	return err
+}
+
+// ReconcileSAS saves the current repository's SAS and starts a renewal if one is due. A reconcile pass never waits for Azure.
+func (a *Access) ReconcileSAS(ctx context.Context, v settings.Stored) error {
+	if !v.On || !v.Secrets.Key.IsIdentity() {
+		return os.RemoveAll(a.sasFile())
+	}
+	s := a.cachedSAS(sasScopeOf(v))
+	if s.isDue(time.Now()) && a.sas.renewing.CompareAndSwap(false, true) {
+		go func() {
+			defer a.sas.renewing.Store(false)
+			_ = a.RenewSAS(ctx, s.Scope) // the next pass reports a failure
+			a.n.Wake()
+		}()
+	}
+	if err := s.problem(time.Now()); err != nil {
+		return err
+	}
+	if err := a.MakeDirs(); err != nil {
+		return err
+	}
+	data, _ := json.Marshal(s) // cannot fail
+	return a.writeIfChanged(a.sasFile(), string(data), 0o600)
+}
