@@ -74,7 +74,7 @@ func (c *checker) fetchHistory(ctx context.Context, name string, timeline int) (
 	}
 	ctx, cancel := context.WithTimeout(ctx, repositoryTimeout)
 	defer cancel()
-	if text, err := c.deps.ReadArchived(ctx, name); err == nil {
+	if text, err := c.deps.Backups.ReadArchived(ctx, name); err == nil {
 		return text, "the backups"
 	}
 	return nil, ""

@@ -52,8 +52,6 @@ type Deps struct {
 	Watcher  *postgres.Watcher
 	Postgres pgdata.Reader
 	Backups  *backup.Manager
-	// ReadArchived returns a file of the WAL archive.
-	ReadArchived func(ctx context.Context, name string) ([]byte, error)
 }
 
 type checker struct {
