@@ -9,12 +9,6 @@ import (
 // TimelinePlaceholder has moved to package wal.
 const TimelinePlaceholder = wal.HistoryPlaceholder
 
-// Timeline has moved to package wal.
-type Timeline = wal.Timeline
-
-// FindFork has moved to package wal.
-var FindFork = wal.FindFork
-
 // WALRemains is the former [WALRun].
 type WALRemains struct {
 	Timeline int

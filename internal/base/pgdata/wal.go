@@ -56,13 +56,13 @@ func checkRecoverable(dir string, points recoveryPoints, deadline time.Time) err
 
 // WALReaches reports whether recovery of a data directory gets to a position: it is in the directory's timeline history, and the WAL
 // has no gap between the redo position and it. PostgreSQL need not run. It reads every record, however long that takes.
-func WALReaches(dir string, timeline int, lsn uint64) bool {
-	return checkReaches(dir, uint32(timeline), lsn, time.Now().Add(math.MaxInt64)) == nil
+func WALReaches(dir string, timeline uint32, lsn uint64) bool {
+	return checkReaches(dir, timeline, lsn, time.Now().Add(math.MaxInt64)) == nil
 }
 
 // SegmentsReach is a quick [WALReaches] for periodic reports. It finds missing and truncated segments, but reads only the last two.
-func SegmentsReach(dir string, timeline int, lsn uint64) bool {
-	return checkReaches(dir, uint32(timeline), lsn, time.Time{}) == nil
+func SegmentsReach(dir string, timeline uint32, lsn uint64) bool {
+	return checkReaches(dir, timeline, lsn, time.Time{}) == nil
 }
 
 func checkReaches(dir string, timeline uint32, lsn uint64, deadline time.Time) error {
@@ -103,12 +103,12 @@ func withRecoveryPoints(dir string, check func(recoveryPoints) error) error {
 }
 
 // NewestTimeline returns the highest timeline with a WAL segment in a data directory, or 0.
-func NewestTimeline(dir string) int {
+func NewestTimeline(dir string) uint32 {
 	segments := listSegments(dir)
 	if len(segments) == 0 {
 		return 0
 	}
-	return int(segments[len(segments)-1].Timeline)
+	return segments[len(segments)-1].Timeline
 }
 
 // OpenNewestSegments opens up to limit WAL segments with the highest names, which are the recycled ones. It skips unreadable files.

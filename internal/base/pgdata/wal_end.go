@@ -9,7 +9,7 @@ import (
 
 // WALEnd is the end of the last complete record that recovery reaches in a data directory.
 type WALEnd struct {
-	Timeline    int
+	Timeline    uint32
 	LSN         uint64
 	SegmentSize uint64
 	// LastRecord is where that record begins.
@@ -34,7 +34,7 @@ func FindWALEnd(ctx context.Context, dir string) (WALEnd, error) {
 		for more := true; more && ctx.Err() == nil; more = r.readRecord() == nil {
 			end = WALEnd{LSN: r.position, SegmentSize: points.segmentSize, LastRecord: r.previous, record: r.record}
 		}
-		end.Timeline = int(history.TimelineAt(end.LastRecord))
+		end.Timeline = history.TimelineAt(end.LastRecord)
 		return ctx.Err()
 	})
 	return end, err

@@ -86,13 +86,13 @@ const (
 )
 
 // FindMismatch takes a position at which a record of the other WAL ends. It reads about one segment.
-func FindMismatch(dir string, timeline int, lsn uint64) Mismatch {
+func FindMismatch(dir string, timeline uint32, lsn uint64) Mismatch {
 	r, err := openFollowedWAL(dir)
 	if err != nil {
 		return NoMismatch
 	}
 	defer r.close()
-	i := r.history.Index(uint32(timeline))
+	i := r.history.Index(timeline)
 	hasPosition := i >= 0 && r.history.Begin(i) < lsn && lsn <= r.history[i].End
 	if r.segmentSize == 0 || !hasPosition {
 		return NoMismatch

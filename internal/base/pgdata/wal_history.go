@@ -53,9 +53,9 @@ func readHistory(dir string, timeline uint32) (wal.History, error) {
 }
 
 // ReadTimelines returns a timeline after its ancestors. The timeline 0 stands for the one that the data directory is on.
-func ReadTimelines(dir string, timeline int) (wal.History, error) {
+func ReadTimelines(dir string, timeline uint32) (wal.History, error) {
 	if timeline != 0 {
-		return readHistory(dir, uint32(timeline))
+		return readHistory(dir, timeline)
 	}
 	points, err := readRecoveryPoints(dir)
 	if err != nil {

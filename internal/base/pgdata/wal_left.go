@@ -15,7 +15,9 @@ func WALFrom(dir, name string) uint64 {
 	if err != nil {
 		return 0
 	}
-	segments := slices.DeleteFunc(listSegments(dir), func(s wal.Segment) bool { return s.Timeline != first.Timeline || s.Compare(first) < 0 })
+	segments := slices.DeleteFunc(listSegments(dir), func(s wal.Segment) bool {
+		return s.Timeline != first.Timeline || s.Compare(first) < 0
+	})
 	used := sort.Search(len(segments), func(i int) bool { return usedSize(dir, segments[i]) == 0 }) // recycled segments come last
 	if used == 0 {
 		return 0

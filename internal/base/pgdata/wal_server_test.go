@@ -29,7 +29,7 @@ type server struct {
 // mark is the position after the commit of a row.
 type mark struct {
 	row      string
-	timeline int
+	timeline uint32
 	lsn      uint64
 }
 
@@ -111,11 +111,11 @@ func (s server) awaitReplay(t *testing.T, m mark) {
 // fault changes a stopped server's files.
 type fault func(*testing.T, server)
 
-func (s server) segment(timeline int, lsn uint64) string {
+func (s server) segment(timeline uint32, lsn uint64) string {
 	return s.path(fmt.Sprintf("pg_wal/%08X%016X", timeline, lsn/s.segmentSize))
 }
 
-func removeSegment(timeline int, lsn uint64) fault {
+func removeSegment(timeline uint32, lsn uint64) fault {
 	return func(t *testing.T, s server) { must.Succeed(t, os.Remove(s.segment(timeline, lsn))) }
 }
 

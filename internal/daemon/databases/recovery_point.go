@@ -172,6 +172,6 @@ func redate(at, now time.Time, elapsed time.Duration) time.Time {
 
 // isIn reports whether a data directory still has the sampled position. The directory may have been replaced since.
 func (s flushSample) isIn(dir string, p postgres.Probe) bool {
-	return patroni.SystemID(dir) == s.SystemID &&
-		(p.Timeline >= s.Timeline && p.ReceivedLSN >= s.LSN || pgdata.SegmentsReach(dir, s.Timeline, s.LSN))
+	hasReceived := p.Timeline >= s.Timeline && p.ReceivedLSN >= s.LSN
+	return patroni.SystemID(dir) == s.SystemID && (hasReceived || pgdata.SegmentsReach(dir, uint32(s.Timeline), s.LSN))
 }

@@ -32,7 +32,7 @@ func (k *Keeper) endOfWAL(p postgres.Probe) gate.Position {
 	end := gate.Position{Timeline: p.Timeline, LSN: max(p.FlushLSN, p.ReceivedLSN)}
 	// Without a WAL receiver the probe's timeline is that of the control file, which lags behind a timeline switch.
 	if p.Kind == postgres.Recovery && !p.Streaming && end.Timeline < k.Gate.Status().Acked.Timeline {
-		end.Timeline = max(end.Timeline, pgdata.NewestTimeline(k.n.Config.Postgres.DataDir))
+		end.Timeline = max(end.Timeline, int(pgdata.NewestTimeline(k.n.Config.Postgres.DataDir)))
 	}
 	return end
 }

@@ -26,7 +26,7 @@ func NewRewindGuard(n *node.Node) *RewindGuard { return &RewindGuard{n: n} }
 // launcherQuestion is the query of assets/launcher/pgha_keep.py. The launcher of pgha 0.5.0 sends none.
 type launcherQuestion struct {
 	datasafety.Facts
-	timeline  int
+	timeline  uint32
 	fork, end uint64 // of the local WAL; 0 if unknown
 	isStandby bool
 }
@@ -42,7 +42,7 @@ func parseQuestion(query url.Values) launcherQuestion {
 			Async:    query.Has("asynchronous"), Forced: query.Has("forced"), Restored: query.Has("restored"),
 			NoCommits: query.Has("no_commits"), WALHole: query.Has("hole"), OtherSource: query.Has("other_source"),
 		},
-		timeline: int(number("timeline")), fork: number("fork"), end: number("end"), isStandby: query.Has("standby"),
+		timeline: uint32(number("timeline")), fork: number("fork"), end: number("end"), isStandby: query.Has("standby"),
 	}
 }
 

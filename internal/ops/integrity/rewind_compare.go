@@ -14,6 +14,7 @@ import (
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/poll"
 	"pgha/internal/base/stall"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/datacheck"
@@ -25,7 +26,7 @@ const forkRetryTime = 20 * time.Second
 // forkQuestion identifies the checks before a rewind.
 type forkQuestion struct {
 	primary   string
-	timeline  int
+	timeline  uint32
 	fork, end uint64 // as in launcherQuestion
 	// isRestored means that the primary has gone back on purpose, so what it lacks is no damage.
 	isRestored bool
@@ -168,7 +169,7 @@ func (c forkComparison) findFork(ctx context.Context) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	fork := pgdata.FindFork(ours, theirs)
+	fork := wal.FindFork(ours, theirs)
 	if fork == 0 {
 		return 0, errors.New("they have no timeline in common")
 	}

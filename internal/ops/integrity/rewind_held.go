@@ -18,7 +18,7 @@ import (
 // The record needs no deletion: a new copy, like a promoted node, is on another timeline.
 type heldData struct {
 	System   string `json:"system"`
-	Timeline int    `json:"timeline"`
+	Timeline uint32 `json:"timeline"`
 }
 
 func heldFile(n *node.Node) string { return filepath.Join(n.Paths.Lib, "held-data.json") }

@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"pgha/api"
+	"pgha/internal/base/pgdata"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/switchover"
-	"pgha/internal/pg/pgtool"
 )
 
 func assertRefusal(t *testing.T, err error, wantErr string) {
@@ -192,14 +192,14 @@ func TestSuccessorPackages(t *testing.T) {
 
 func TestInitOptions(t *testing.T) {
 	for _, c := range []struct {
-		control  pgtool.Control
+		control  pgdata.Control
 		to       int
 		wantLast string
 	}{
-		{pgtool.Control{SegmentSize: 16 << 20, Checksums: true}, 17, "--data-checksums"},
-		{pgtool.Control{SegmentSize: 16 << 20}, 17, "--no-sync"},
-		{pgtool.Control{SegmentSize: 16 << 20}, 18, "--no-data-checksums"},
-		{pgtool.Control{SegmentSize: 64 << 20, Checksums: true}, 18, "--wal-segsize=64"},
+		{pgdata.Control{SegmentSize: 16 << 20, Checksums: true}, 17, "--data-checksums"},
+		{pgdata.Control{SegmentSize: 16 << 20}, 17, "--no-sync"},
+		{pgdata.Control{SegmentSize: 16 << 20}, 18, "--no-data-checksums"},
+		{pgdata.Control{SegmentSize: 64 << 20, Checksums: true}, 18, "--wal-segsize=64"},
 	} {
 		got := initOptions(c.control, "/d", c.to)
 		if got[len(got)-1] != c.wantLast {

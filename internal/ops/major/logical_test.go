@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/pg/pgtool"
+	"pgha/internal/base/pgdata"
 )
 
 func TestDecideLogical(t *testing.T) {
@@ -42,7 +42,7 @@ func TestDecideLogical(t *testing.T) {
 }
 
 func TestNewServerOptions(t *testing.T) {
-	control := pgtool.Control{Limits: map[string]string{"max_connections": "200"}}
+	control := pgdata.Control{Limits: map[string]string{"max_connections": "200"}}
 	for from, want := range map[int]string{
 		16: "-c max_connections=200 -c shared_preload_libraries=x",
 		17: "-c max_connections=200 -c shared_preload_libraries=x -c wal_level=logical -c max_replication_slots=1000",

@@ -17,7 +17,9 @@ import (
 
 	"pgha/internal/base/apt"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/pgdata"
 	"pgha/internal/base/run"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
@@ -92,7 +94,7 @@ func (u *Upgrader) initNewData(ctx context.Context, p paths, req Request) error 
 }
 
 // initOptions returns the initdb options that pg_upgrade requires to match the old cluster.
-func initOptions(control pgtool.Control, dir string, to int) []string {
+func initOptions(control pgdata.Control, dir string, to int) []string {
 	out := []string{"--pgdata=" + dir, "--username=" + patroni.Superuser,
 		"--encoding=UTF8", "--locale=C.UTF-8", "--auth-local=peer", "--auth-host=scram-sha-256", "--no-sync"}
 	if control.Checksums {
@@ -100,7 +102,7 @@ func initOptions(control pgtool.Control, dir string, to int) []string {
 	} else if to >= firstWithChecksums {
 		out = append(out, "--no-data-checksums")
 	}
-	if control.SegmentSize != 16<<20 {
+	if control.SegmentSize != wal.DefaultSegmentSize {
 		out = append(out, fmt.Sprintf("--wal-segsize=%d", control.SegmentSize>>20))
 	}
 	return out
@@ -130,7 +132,7 @@ func jobsFlag() string { return fmt.Sprintf("--jobs=%d", max(1, min(8, runtime.N
 
 // newServerOptions returns the new server's options during pg_upgrade. With other limits than the old cluster's, the upgraded
 // server would need a restart at once.
-func newServerOptions(control pgtool.Control, preload string, from int) (options []string) {
+func newServerOptions(control pgdata.Control, preload string, from int) (options []string) {
 	for _, name := range slices.Sorted(maps.Keys(control.Limits)) {
 		options = append(options, "-c "+name+"="+control.Limits[name])
 	}

@@ -10,8 +10,8 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/wal"
 	"pgha/internal/ops"
-	"pgha/internal/pg/pgbackrest"
 )
 
 // forkAndBegin applies b.data, and then begins the generation. recheck repeats the preconditions, because a replay can take hours.
@@ -38,7 +38,7 @@ func (r *Recovery) forkAndBegin(ctx context.Context, run *ops.Run, number uint64
 
 func (r *Recovery) forkData(ctx context.Context, run *ops.Run, b sourceState) error {
 	v := b.repository
-	f := ops.Fork{Follow: uint32(v.end.Timeline), Rewound: v.isAhead(), Detached: b.detached}
+	f := ops.Fork{Follow: v.end.Timeline, Rewound: v.isAhead(), Detached: b.detached}
 	f.Above = uint32(r.newestTimeline(v) + timelineDistance(r.n.Config.Name, r.n.OtherMembers()) - 1)
 	if b.data.replay {
 		f.Follow, f.RestoreCommand = v.newer.Timeline, v.store.ReplayCommand(r.n.Config.Postgres.DataDir, v.repo)
@@ -59,15 +59,15 @@ func (r *Recovery) forkData(ctx context.Context, run *ops.Run, b sourceState) er
 // deleteConflictingWAL deletes the files of old timelines that would block archiving. After its shutdown on the new timeline, the
 // data needs none of them. Marking them as archived would not do, because a promotion queues them again.
 func (r *Recovery) deleteConflictingWAL(ctx context.Context, v repositoryView) error {
-	wal := filepath.Join(r.n.Config.Postgres.DataDir, "pg_wal")
-	entries, err := os.ReadDir(wal)
+	walDir := filepath.Join(r.n.Config.Postgres.DataDir, "pg_wal")
+	entries, err := os.ReadDir(walDir)
 	if err != nil {
 		return fmt.Errorf("list WAL: %w", err)
 	}
 	for _, e := range entries {
-		file := filepath.Join(wal, e.Name())
+		file := filepath.Join(walDir, e.Name())
 		conflicts := strings.HasSuffix(file, ".partial") // no recovery reads these
-		segment, _ := pgbackrest.ParseSegment(e.Name())  // zero for other files
+		segment, _ := wal.ParseSegment(e.Name())         // zero for other files
 		if _, archived := v.listed.Segments[segment]; archived && v.newer.Broken {
 			if conflicts, err = v.store.Conflicts(ctx, v.repo, v.archive, file); err != nil {
 				return err
@@ -76,7 +76,7 @@ func (r *Recovery) deleteConflictingWAL(ctx context.Context, v repositoryView) e
 		if !conflicts {
 			continue
 		}
-		status := filepath.Join(wal, "archive_status", e.Name())
+		status := filepath.Join(walDir, "archive_status", e.Name())
 		if err := errors.Join(fsx.RemoveDurably(file), fsx.RemoveAll(status+".ready"), fsx.RemoveAll(status+".done")); err != nil {
 			return fmt.Errorf("delete conflicting WAL: %w", err)
 		}

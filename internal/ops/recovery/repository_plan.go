@@ -60,7 +60,7 @@ func (v repositoryView) highestOwnTimeline() uint32 {
 	if v.later.Number == 0 {
 		return math.MaxUint32
 	}
-	own := uint32(v.end.Timeline)
+	own := v.end.Timeline
 	highest := own
 	for s, at := range v.listed.Segments {
 		if at.Before(v.later.At) && s.Timeline < own+timelinesPerSide/2 { // a recovery skips more timelines than failovers take

@@ -69,7 +69,7 @@ func (r *Recovery) examineSource(ctx context.Context) api.RecoverySource {
 	view := r.readRepository(ctx)
 	commits := view.correct(r.coverage(b))
 	return api.RecoverySource{Complete: commits.Complete, Text: commits.Text, Snapshot: r.newestUsableSnapshot(), NeedsSnapshot: err != nil,
-		Timeline: view.end.Timeline, LSN: view.end.LSN, Unusable: r.databaseProblem()}
+		Timeline: int(view.end.Timeline), LSN: view.end.LSN, Unusable: r.databaseProblem()}
 }
 
 // coverage says whether this node has every acknowledged commit, by its own records.

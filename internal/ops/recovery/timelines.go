@@ -57,5 +57,5 @@ func (r *Recovery) skipTimelines(ctx context.Context, c *clientv3.Client, lost [
 
 // newestTimeline returns the highest timeline on this node and in the archive.
 func (r *Recovery) newestTimeline(v repositoryView) int {
-	return max(pgdata.NewestTimeline(r.n.Config.Postgres.DataDir), int(v.listed.NewestTimeline(nil)))
+	return int(max(pgdata.NewestTimeline(r.n.Config.Postgres.DataDir), v.listed.NewestTimeline(nil)))
 }

@@ -12,7 +12,9 @@ import (
 func (r *Recovery) checkWatermark(holds node.CommitCoverage, keys map[string][]byte) node.CommitCoverage {
 	record, err := gate.ParseRecord(keys[r.n.GateKey()])
 	mark := record.Acked.Position
-	if err != nil || !holds.Complete || mark.LSN == 0 || pgdata.WALReaches(r.n.Config.Postgres.DataDir, mark.Timeline, mark.LSN) {
+	dataDir := r.n.Config.Postgres.DataDir
+	hasMark := err == nil && mark.LSN != 0
+	if !holds.Complete || !hasMark || pgdata.WALReaches(dataDir, uint32(mark.Timeline), mark.LSN) {
 		return holds
 	}
 	return node.CommitCoverage{Text: fmt.Sprintf("this node lacks acknowledged commits: its WAL ends before %s", mark)}

@@ -75,7 +75,8 @@ func (w *aheadWatch) judge(ctx context.Context, name string) judgedReplay {
 	if position.Timeline < w.n.World().View.TimelineRules().KeepBelow { // the operator has accepted this loss
 		return judgedReplay{position: position}
 	}
-	return judgedReplay{position, pgdata.FindMismatch(w.n.Config.Postgres.DataDir, position.Timeline, position.LSN) == pgdata.EndedEarly}
+	mismatch := pgdata.FindMismatch(w.n.Config.Postgres.DataDir, uint32(position.Timeline), position.LSN)
+	return judgedReplay{position, mismatch == pgdata.EndedEarly}
 }
 
 // readReplayed returns the end of a record. The position in a report may be that of received WAL, which can end anywhere.

@@ -74,7 +74,7 @@ func TestDivergedFindsOnlyLosses(t *testing.T) {
 
 	padding := number("pg_switch_wal() - '0/0'")
 	for _, c := range []struct {
-		timeline int
+		timeline uint32
 		lsn      uint64
 		want     pgdata.Mismatch
 	}{
