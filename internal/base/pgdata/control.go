@@ -27,13 +27,16 @@ func checkControlVersion(version uint32) error {
 
 // recoveryPoints are the WAL positions that recovery must pass.
 type recoveryPoints struct {
+	// Recovery reads the record at checkpoint, replays from redo on, and must reach consistent, PostgreSQL's minRecoveryPoint.
 	redo, checkpoint, consistent           uint64
 	checkpointTimeline, consistentTimeline uint32
 	// backupStart is set if the data becomes consistent only at the end record of the base backup that began there.
 	backupStart uint64
 	segmentSize uint64
 	// isInRecovery means that a standby runs or has crashed.
-	isInRecovery, hasLabel bool
+	isInRecovery bool
+	// hasLabel means that redo and checkpoint come from a backup_label.
+	hasLabel bool
 }
 
 // timeline returns the newest timeline that the data is known to have reached.
@@ -41,7 +44,8 @@ func (p recoveryPoints) timeline() uint32 { return max(p.checkpointTimeline, p.c
 
 // canFollow reports whether the data has no changes that a history lacks.
 func (p recoveryPoints) canFollow(h wal.History) bool {
-	return h.Includes(p.timeline(), max(p.checkpoint+1, p.consistent))
+	reached := max(p.checkpoint+1, p.consistent) // the history must include the checkpoint record, not merely end where it begins
+	return h.Includes(p.timeline(), reached)
 }
 
 // readRecoveryPoints reads pg_control and any backup_label.

@@ -32,14 +32,13 @@ func StatDir(path string) (Dir, error) {
 }
 
 // IsCwdOf reports whether process pid is alive and has d as its working directory, even if d was deleted. An error means that the
-// process cannot be inspected and, by its user and name, could be a server. A server runs as the owner of its data directory,
-// never as root.
+// process cannot be inspected and, by its user and name, could be a server.
 func (d Dir) IsCwdOf(pid int) (bool, error) {
 	link := fmt.Sprintf("/proc/%d/cwd", pid)
 	var cwd unix.Stat_t
 	err := unix.Stat(link, &cwd)
 	if errors.Is(err, fs.ErrPermission) {
-		if uid, uidErr := effectiveUID(pid); uidErr == nil && uid != 0 && (!d.exists || uid == d.stat.Uid) {
+		if uid, uidErr := effectiveUID(pid); uidErr == nil && d.mayRunServer(uid) {
 			err = procstat.Inspect(pid, func() error { return unix.Stat(link, &cwd) })
 			if errors.Is(err, procstat.ErrHidden) && !mayBePostgres(pid) {
 				// A process is hidden if it changed its user, has capabilities or protects secrets, like a login session or an
@@ -52,7 +51,9 @@ func (d Dir) IsCwdOf(pid int) (bool, error) {
 	case IsProcessGone(err):
 		return false, nil
 	case errors.Is(err, fs.ErrPermission):
-		if uid, uidErr := effectiveUID(pid); uidErr == nil && (uid == 0 || d.exists && uid != d.stat.Uid) || IsProcessGone(uidErr) {
+		uid, uidErr := effectiveUID(pid)
+		isOtherUser := uidErr == nil && !d.mayRunServer(uid)
+		if isOtherUser || IsProcessGone(uidErr) {
 			return false, nil
 		}
 	}
@@ -73,6 +74,10 @@ func (d Dir) IsCwdOf(pid int) (bool, error) {
 	return target == d.path+" (deleted)", nil
 }
 
+// mayRunServer reports whether a user could run a server in d. A server runs as the owner of its data directory, never as root.
+// The owner of a deleted directory is unknown.
+func (d Dir) mayRunServer(uid uint32) bool { return uid != 0 && (!d.exists || uid == d.stat.Uid) }
+
 // HasCwd combines [StatDir] and [Dir.IsCwdOf].
 func HasCwd(pid int, dir string) (bool, error) {
 	d, err := StatDir(dir)
@@ -85,7 +90,10 @@ func HasCwd(pid int, dir string) (bool, error) {
 // mayBePostgres reports whether a process is named postgres or its name is unknown. Process names are world-readable.
 func mayBePostgres(pid int) bool {
 	comm, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
-	return err != nil && !IsProcessGone(err) || err == nil && strings.TrimSpace(string(comm)) == "postgres"
+	if err != nil {
+		return !IsProcessGone(err)
+	}
+	return strings.TrimSpace(string(comm)) == "postgres"
 }
 
 // effectiveUID reads /proc/PID/status, because /proc/PID itself may be owned by root.

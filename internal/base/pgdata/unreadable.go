@@ -21,7 +21,8 @@ type Reader struct {
 // canRead checks the mode bits. pg_basebackup and pg_rewind skip special files.
 func (r Reader) canRead(info fs.FileInfo) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
-	if !ok || !info.IsDir() && !info.Mode().IsRegular() {
+	isSpecial := !info.IsDir() && !info.Mode().IsRegular()
+	if !ok || isSpecial {
 		return true
 	}
 	need := fs.FileMode(0o4)

@@ -26,7 +26,7 @@ func CheckRecoverable(dir string) error {
 }
 
 func checkRecoverable(dir string, points recoveryPoints, deadline time.Time) error {
-	if points.checkpoint == 0 {
+	if points.checkpoint == 0 { // the control file names no WAL that could be missing
 		return nil
 	}
 	history, err := readLatestHistory(dir, points.timeline())

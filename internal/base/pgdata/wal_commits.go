@@ -43,8 +43,9 @@ func (r *walRecord) transactionEnd() (end TransactionEnd, ok bool) {
 		commit, abort, commitPrepared, abortPrepared = 0x00, 0x20, 0x30, 0x40
 		epoch                                        = 946684800e6 // 2000-01-01 in microseconds
 	)
-	op := r[16] & operationMask
-	if r[17] != transactionResource || op != commit && op != abort && op != commitPrepared && op != abortPrepared {
+	op := r.kind() & operationMask
+	isEnd := op == commit || op == abort || op == commitPrepared || op == abortPrepared
+	if r.resource() != transactionResource || !isEnd {
 		return end, false
 	}
 	micros := int64(binary.NativeEndian.Uint64(r.mainData()))
@@ -75,5 +76,5 @@ func (r *walRecord) mainField(offset int) uint32 {
 // isPrepare reports whether the record is that of PREPARE TRANSACTION.
 func (r *walRecord) isPrepare() bool {
 	const prepare = 0x10
-	return r[17] == transactionResource && r[16]&operationMask == prepare
+	return r.resource() == transactionResource && r.kind()&operationMask == prepare
 }

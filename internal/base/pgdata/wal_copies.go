@@ -90,7 +90,7 @@ func (s *CopySearch) add(position uint64, record *walRecord, magic uint16) {
 	}
 	database, source, ok := record.fileCopy()
 	switch {
-	case !ok, position >= s.Consistent:
+	case !ok, position >= s.Consistent: // no copy, or one that replays correctly
 	case database == source: // a move deletes its source before the WAL says so
 		if !slices.Contains(s.Wrong, database) {
 			s.Wrong = append(s.Wrong, database)

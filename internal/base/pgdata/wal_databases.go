@@ -8,7 +8,7 @@ const databaseResource, databaseFileCopy = 4, 0x00
 // fileCopy decodes the record of a database that is copied file by file.
 func (r *walRecord) fileCopy() (database, source uint32, ok bool) {
 	const databaseAt, sourceAt = 0, 8
-	if r[17] != databaseResource || r[16]&0xF0 != databaseFileCopy {
+	if r.resource() != databaseResource || r.kind() != databaseFileCopy {
 		return 0, 0, false
 	}
 	return r.mainField(databaseAt), r.mainField(sourceAt), true
@@ -22,7 +22,7 @@ func (r *walRecord) changedDatabase(magic uint16) (database uint32, ok bool) {
 		maxBlockID = 32
 		hasImage   = 0x10
 	)
-	if r[17] == databaseResource { // each of these records begins with the database that it creates, moves or drops
+	if r.resource() == databaseResource { // each of these records begins with the database that it creates, moves or drops
 		return r.mainField(0), true
 	}
 	if _, _, isTruncation := r.truncation(); isTruncation {

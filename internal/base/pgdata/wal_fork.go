@@ -67,7 +67,7 @@ func (r *walRecord) truncation() (key string, pages int64, ok bool) {
 		storageResource, truncate, mainForkFlag = 2, 0x20, 1
 		filenodeAt, flagsAt                     = 12, 16
 	)
-	if r[17] != storageResource || r[16]&0xF0 != truncate {
+	if r.resource() != storageResource || r.kind() != truncate {
 		return "", 0, false
 	}
 	key = RelationKey(r.mainField(truncatedDatabaseAt), r.mainField(filenodeAt))

@@ -42,10 +42,18 @@ var errAbandoned = errors.New("the record was abandoned")
 // or the database that it changes.
 type walRecord [recordHeader + 33]byte
 
+// These methods read the fields of PostgreSQL's XLogRecord: xl_tot_len, xl_xid, xl_prev, xl_info and xl_rmid.
+
 func (r *walRecord) length() uint32      { return binary.NativeEndian.Uint32(r[0:]) }
 func (r *walRecord) transaction() uint32 { return binary.NativeEndian.Uint32(r[4:]) }
 func (r *walRecord) previous() uint64    { return binary.NativeEndian.Uint64(r[8:]) }
-func (r *walRecord) is(kind byte) bool   { return r[17] == xlogResource && r[16]&0xF0 == kind }
+func (r *walRecord) kind() byte          { return r[16] & 0xF0 } // the lower bits are flags of all records
+func (r *walRecord) resource() byte      { return r[17] }
+
+// is reports whether the record is of one kind of the resource manager [xlogResource].
+func (r *walRecord) is(kind byte) bool { return r.resource() == xlogResource && r.kind() == kind }
+
+// backupStart returns where the base backup began, if the record is an [xlogBackupEnd].
 func (r *walRecord) backupStart() uint64 { return binary.NativeEndian.Uint64(r[recordHeader+2:]) }
 
 // matches completes the checksum of the record's data with the header, and compares it.

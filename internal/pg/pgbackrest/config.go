@@ -84,7 +84,7 @@ func (r Repo) validate() error {
 	check(r.Number > 0 && r.Number <= 256, "a repository needs a number from 1 to 256")
 	check(r.RetentionDays > 0, "the retention must be at least one day")
 	check(isConfigValue(r.ID) && !strings.Contains(r.ID, "/"), "a repository needs a directory of its own")
-	check(r.Host == "" || r.Store.Kind == Directory && hostRE.MatchString(r.Host),
+	check(r.Host == "" || (r.Store.Kind == Directory && hostRE.MatchString(r.Host)),
 		"a repository on another host must be a directory and have a valid host name")
 	check(r.Passphrase == "" || isConfigValue(r.Passphrase), "the passphrase has a leading or trailing space, or a control character")
 	if r.Store.Kind != Directory {

@@ -36,7 +36,8 @@ func (a Archive) ContinuationOf(timeline uint32, lsn uint64, highest uint32, siz
 		}
 	}
 	last := a.LastFileStart(newest, size) / size
-	if newest < timeline || newest == timeline && last < lsn/size {
+	archiveEndsEarlier := newest < timeline || (newest == timeline && last < lsn/size)
+	if archiveEndsEarlier {
 		return Continuation{}
 	}
 	c := Continuation{Timeline: newest, Until: a.Segments[wal.SegmentAt(newest, last, size)]}

@@ -63,7 +63,7 @@ func parseEvidence(data []byte) (e Evidence) {
 	}
 	return slices.DeleteFunc(e, func(s Suspicion) bool {
 		text := s.Source + s.Label + s.Archive + s.WAL
-		isPlain := text == "" || len(text) <= maxText && hostRE.MatchString(text)
+		isPlain := text == "" || (len(text) <= maxText && hostRE.MatchString(text))
 		return !isPlain || s.At <= 0 || !slices.Contains(knownCauses, s.Cause)
 	})
 }

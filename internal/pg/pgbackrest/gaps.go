@@ -61,20 +61,22 @@ func FindGaps(a Archive, backups []Backup, size uint64) []Gap {
 	}
 
 	var gaps []Gap
-	var oldest uint32 // timeline with a backup
+	var oldest uint32 // the first timeline with a backup, or 0 until the loop has passed it
 	// A timeline's number is higher than its parent's.
 	order := slices.Sorted(maps.Keys(ranges))
 	for _, timeline := range order {
 		r := ranges[timeline]
 		slices.Sort(r.files)
 		fork, known := a.Forks[timeline]
-		if parent := ranges[fork.Parent]; known && parent != nil && parent.needed && fork.Parent < timeline {
+		hasParent := known && fork.Parent < timeline
+		if parent := ranges[fork.Parent]; hasParent && parent != nil && parent.needed {
 			if forkSegment := fork.LSN / size; parent.earliestFork <= forkSegment {
 				r.require(forkSegment, forkSegment, 0)
 				parent.last = max(parent.last, forkSegment-min(forkSegment, 1))
 			}
 		}
-		if !known && timeline > 1 && oldest != 0 && len(r.files) > 0 {
+		lacksHistory, followsBackup := !known && timeline > 1, oldest != 0
+		if lacksHistory && followsBackup && len(r.files) > 0 {
 			gaps = append(gaps, Gap{First: wal.SegmentAt(timeline, r.files[0], size),
 				Last: wal.SegmentAt(timeline, r.files[len(r.files)-1], size), MissingHistory: true})
 		}

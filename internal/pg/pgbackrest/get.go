@@ -20,6 +20,7 @@ func (r Runner) GetFor(ctx context.Context, dataDir string, repo int, name, to s
 }
 
 // hideWALAfter returns the start of a restore_command that reports the end of the WAL after a segment, or "" if that is zero.
+// The shell lets names with a dot pass, such as history files, and compares the 16 digits of a segment's name that follow the timeline.
 func hideWALAfter(last wal.Segment) string {
 	if last == (wal.Segment{}) {
 		return ""

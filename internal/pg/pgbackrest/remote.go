@@ -45,9 +45,11 @@ var (
 
 // Validate rejects requests that pgBackRest would not send.
 func (req RemoteRequest) Validate() error {
+	isKnownType := req.Type == RemoteRepo || req.Type == RemotePostgres
+	hasInvalidRepo := req.Type == RemoteRepo && (req.Repo < 1 || req.Repo > 256)
+	hasNegativeNumber := req.Process < 0 || req.IOTimeout < 0 || req.ProtocolTimeout < 0
 	switch {
-	case !slices.Contains(remoteCommands, req.Verb), req.Type != RemoteRepo && req.Type != RemotePostgres, !execIDRE.MatchString(req.ID),
-		req.Type == RemoteRepo && (req.Repo < 1 || req.Repo > 256), req.Process < 0, req.IOTimeout < 0, req.ProtocolTimeout < 0:
+	case !slices.Contains(remoteCommands, req.Verb), !isKnownType, !execIDRE.MatchString(req.ID), hasInvalidRepo, hasNegativeNumber:
 		return errors.New("invalid pgBackRest remote request")
 	}
 	return nil

@@ -413,7 +413,8 @@ func (r Runner) run(ctx context.Context, timeout time.Duration, out io.Writer, l
 	if r.lowPriority || slices.Contains(lowPriorityCommands, command) {
 		argv = append([]string{"/usr/bin/nice", "-n", "10", "/usr/bin/ionice", "-c", "3"}, argv...)
 	}
-	if command == "backup" || timeout == untilStalled && pace.ShareOf(ctx) != pace.Unlimited {
+	isThrottled := timeout == untilStalled && pace.ShareOf(ctx) != pace.Unlimited
+	if command == "backup" || isThrottled {
 		argv = append(argv, fmt.Sprint("--protocol-timeout=", maxProtocolSeconds))
 	}
 	argv = append(argv, args...)

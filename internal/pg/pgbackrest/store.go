@@ -161,7 +161,7 @@ func (s Store) Validate() error {
 	return errors.Join(append(errs,
 		check(s.Endpoint == "" || endpointRE.MatchString(s.Endpoint),
 			"the endpoint %q is not HOST or HOST:PORT with a host name: an IP address would not match the certificate", s.Endpoint),
-		check(s.CA == "" || path.IsAbs(s.CA) && isConfigValue(s.CA), "ca=%s is not the absolute path of a file", s.CA))...)
+		check(s.CA == "" || (path.IsAbs(s.CA) && isConfigValue(s.CA)), "ca=%s is not the absolute path of a file", s.CA))...)
 }
 
 // isConfigValue reports whether s is safe in pgBackRest's configuration file, which has no quoting.

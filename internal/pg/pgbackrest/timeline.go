@@ -84,7 +84,8 @@ func (p TimelinePath) Backups(all []Backup) []Backup {
 func (p TimelinePath) Gaps(all []Gap, size uint64) []Gap {
 	return slices.DeleteFunc(slices.Clone(all), func(g Gap) bool {
 		forkLSN, onPath := p[g.First.Timeline]
-		return !onPath || g.First.Number(size) >= forkLSN/size && forkLSN != math.MaxUint64
+		isAfterFork := forkLSN != math.MaxUint64 && g.First.Number(size) >= forkLSN/size
+		return !onPath || isAfterFork
 	})
 }
 
@@ -169,8 +170,11 @@ func (a Archive) earliestTimes(size uint64) map[uint32]time.Time {
 func (a Archive) SpanAt(spans []TimelineSpan, at time.Time, size uint64) (span TimelineSpan) {
 	for i, next := range spans {
 		fork, known := a.Forks[next.Timeline]
-		continues := known && fork.Parent == span.Timeline && !fork.Targeted && span.lastSegment <= fork.LSN/size
-		if i == 0 || !at.Before(next.Start) || continues || at.Before(span.Start) && a.supersedes(next, span) {
+		hasBegun := !at.Before(next.Start)
+		isFailover := known && fork.Parent == span.Timeline && !fork.Targeted
+		continues := isFailover && span.lastSegment <= fork.LSN/size
+		isBetterSibling := at.Before(span.Start) && a.supersedes(next, span)
+		if i == 0 || hasBegun || continues || isBetterSibling {
 			span = next
 		}
 	}
@@ -185,7 +189,7 @@ func (a Archive) supersedes(next, sibling TimelineSpan) bool {
 	if !known || fork.Targeted || fork.Parent != other.Parent {
 		return false
 	}
-	return fork.LSN > other.LSN || fork.LSN == other.LSN && next.Start.Before(sibling.Start)
+	return fork.LSN > other.LSN || (fork.LSN == other.LSN && next.Start.Before(sibling.Start))
 }
 
 // RestoreCommand returns a restore_command for a server that has all its WAL or can wait for it. PostgreSQL treats a failure of
