@@ -41,7 +41,7 @@ func (m *Manager) checkCopy(ctx context.Context, claim *node.Claim, share pace.S
 		return c, err
 	}
 	primaryTime := m.primaryTime(ctx) // before the plan, at whose WAL a paced replay ends
-	plan, err := m.planRecovery(ctx, target{})
+	plan, err := m.planRecovery(ctx, Latest())
 	if err != nil {
 		return check.Conclude(ctx, c, asRefusal(err))
 	}

@@ -21,7 +21,7 @@ func TestCheckDetectsStaleAndCorruptData(t *testing.T) {
 	must.Succeed(t, s.engine.Backup(ctx, 1, true, nil))
 	must.Succeed(t, switchAndArchiveWAL(ctx, s.live)) // after the backup: the heartbeat comes with the WAL
 	p := s.workspace()
-	restored, err := p.restoreScratch(ctx, s.plan(t, target{}), false, progressHooks{})
+	restored, err := p.restoreScratch(ctx, s.plan(t, Latest()), false, progressHooks{})
 	must.Succeed(t, err)
 	defer func() { must.Succeed(t, restored.destroy(t.Context())) }()
 

@@ -39,7 +39,7 @@ func TestInterruptedReplayRepeatsNoCopy(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "would copy a database a second time: repeat the restore") {
 		t.Errorf("the replay has ended with %v", err)
 	}
-	if warning := s.checkRestore(t, target{}, "SELECT datname::text FROM pg_database WHERE datname = 'shop'", "shop"); warning != "" {
+	if warning := s.checkRestore(t, Target{}, "SELECT datname::text FROM pg_database WHERE datname = 'shop'", "shop"); warning != "" {
 		t.Errorf("the repeated restore warns: %s", warning)
 	}
 }

@@ -11,15 +11,15 @@ import (
 )
 
 func TestDecideHost(t *testing.T) {
-	at := target{at: date(t, "2026-12-21 14:02:59+00")}
+	at := Target{At: date(t, "2026-12-21 14:02:59+00")}
 	healthy, off := node.Result[SideStatus]{}, node.Result[SideStatus]{Err: cluster.Errorf(cluster.CodeConflict, "backups are off")}
 	unreachable := node.Result[SideStatus]{Err: errors.New("no route")}
-	withSide := func(to target) node.Result[SideStatus] {
+	withSide := func(to Target) node.Result[SideStatus] {
 		return node.Result[SideStatus]{Value: SideStatus{Beside: &api.Beside{Node: "n2", To: to.String()}}}
 	}
 	for _, tc := range []struct {
 		name     string
-		to       target
+		to       Target
 		leader   string
 		n1, n2   node.Result[SideStatus]
 		want     string
@@ -34,9 +34,9 @@ func TestDecideHost(t *testing.T) {
 		{name: "it is there", to: at, leader: "n1", n1: healthy, n2: withSide(at), want: "n2", existing: true},
 		{name: "it is there, on what is the primary by now", to: at, leader: "n2",
 			n1: healthy, n2: withSide(at), want: "n2", existing: true},
-		{name: "another one is there", to: at, leader: "n2", n1: healthy, n2: withSide(target{point: "p"}),
+		{name: "another one is there", to: at, leader: "n2", n1: healthy, n2: withSide(Target{Point: "p"}),
 			err: "n2 already has a restored copy as of point:p"},
-		{name: "what was the newest state", leader: "n1", n1: healthy, n2: withSide(target{}),
+		{name: "what was the newest state", leader: "n1", n1: healthy, n2: withSide(Target{}),
 			err: "n2 already has a restored copy as of latest"},
 	} {
 		name, existing, err := decideHost(hostSurvey{to: tc.to, leader: tc.leader, dataNodes: []string{"n1", "n2"},

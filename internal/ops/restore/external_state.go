@@ -42,7 +42,7 @@ func (m *Manager) captureExternalState(op operation) external.State {
 }
 
 // rewinds reports whether the result can lack commits of the present data.
-func (op operation) rewinds() bool { return op.Undo || op.Target != Target{} }
+func (op operation) rewinds() bool { return op.Undo || !op.Target.IsLatest() }
 
 // UseSavedState loads the earlier restores and the logical slots from the cluster's saved etcd keys. Call it before
 // [FreshHost.FindSource].

@@ -25,10 +25,10 @@ import (
 
 func searchStart(n *node.Node, req api.DropsRequest) (time.Time, error) {
 	t, err := parseTarget(req.Since, n.Clock().Correct(time.Now()), time.Local)
-	if err == nil && t.at.IsZero() {
+	if err == nil && t.At.IsZero() {
 		err = cluster.Errorf(cluster.CodeBadRequest, `--since needs a time, such as "2 days ago"`)
 	}
-	return t.at, cmp.Or(err, validName("table", req.Name, maxTableName))
+	return t.At, cmp.Or(err, validName("table", req.Name, maxTableName))
 }
 
 func planFind(_ context.Context, n *node.Node, req api.DropsRequest) (api.Plan, error) {

@@ -65,7 +65,7 @@ func (f *fixture) backUp(t *testing.T) {
 }
 
 // plan chooses the backups for a target.
-func (f *fixture) plan(t *testing.T, to target) recoveryPlan {
+func (f *fixture) plan(t *testing.T, to Target) recoveryPlan {
 	t.Helper()
 	plan, err := selector{segmentSize: pgbackrest.DefaultSegmentSize}.plan(t.Context(), f.engine, to)
 	must.Succeed(t, err)

@@ -66,14 +66,14 @@ func ParseStoreTime(text, to string, now time.Time) (time.Time, error) {
 	if err != nil && timeRE.MatchString(text) { // the other errors offer targets that are not times
 		return time.Time{}, err
 	}
-	if stored.at.Unix() <= 0 { // pgBackRest takes 0 for the present
+	if stored.At.Unix() <= 0 { // pgBackRest takes 0 for the present
 		return time.Time{}, fmt.Errorf("give a time shortly before the deletion, in a form such as %q or \"10 min ago\", not %q",
 			formatTime(now), text)
 	}
-	if t, err := parseTarget(to, now, time.Local); err == nil && t.at.After(stored.at) {
+	if t, err := parseTarget(to, now, time.Local); err == nil && t.At.After(stored.At) {
 		return time.Time{}, fmt.Errorf("the repository as of %s cannot have the commits until %s: give an earlier --to, or none", stored, t)
 	}
-	return stored.at.Truncate(time.Second), nil
+	return stored.At.Truncate(time.Second), nil
 }
 
 // FindSource plans a recovery to a time, or to the latest state if to is "". It has no side effects.
@@ -96,7 +96,7 @@ func (h FreshHost) FindSource(ctx context.Context, to string) (src Source, err e
 	backup := plan.first()
 	src = Source{
 		To: t.String(), Backup: backup.Label, BackupEnd: backup.Stop, Size: backup.Size, Major: majorOf(backup.Backup),
-		plan: plan, archive: backup.Archive, last: plan.last, Warning: backup.damageWarning(t.at),
+		plan: plan, archive: backup.Archive, last: plan.last, Warning: backup.damageWarning(t.At),
 	}
 	if n := len(info.Backups); n > 0 && info.Backups[n-1].Archive != src.archive { // a later major version
 		src.archive = info.Backups[n-1].Archive

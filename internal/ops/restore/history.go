@@ -66,7 +66,7 @@ func describeAbandoned(a pgbackrest.Archive, eras []pgbackrest.TimelineSpan, siz
 			// File times have whole seconds, so the last commit may be up to a second later.
 			end := left.End.Add(time.Second - time.Microsecond)
 			return fmt.Sprintf("This state lacks the end of an earlier timeline, which was abandoned at %s: to restore that one, repeat with --to %q",
-				formatTime(next.Start), target{at: end})
+				formatTime(next.Start), Target{At: end})
 		}
 	}
 	return ""

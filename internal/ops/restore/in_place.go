@@ -134,11 +134,11 @@ func (m *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 	if req.Discard {
 		makePlan = m.planOverwrite
 	}
-	plan, err := makePlan(ctx, req.To.target())
+	plan, err := makePlan(ctx, *req.To)
 	if err != nil {
 		return out, asRefusal(err)
 	}
-	out.BackupEnd, out.Size, out.Warning = plan.first().Stop, plan.first().Size, plan.first().damageWarning(plan.to.at)
+	out.BackupEnd, out.Size, out.Warning = plan.first().Stop, plan.first().Size, plan.first().damageWarning(plan.to.At)
 	out.CopiesFirst, out.Until = !req.Discard, plan.lastReached().at
 	out.Free, err = m.freeSpace()
 	return out, err
@@ -349,7 +349,7 @@ func (m *Manager) start(ctx context.Context, n *node.Node, run *ops.Run, o prefl
 		err := archiveWALOn(ctx, n, o.leader)
 		switch unreachable := errors.As(err, new(*pgconn.ConnectError)); {
 		case err == nil:
-		case o.undo, unreachable && o.to != target{}: // a broken database does not answer
+		case o.undo, unreachable && !o.to.IsLatest(): // a broken database does not answer
 			run.Report("the last commits may not be archived: %v", err)
 			o.nodeResult.CopiesFirst = false
 		default:
@@ -536,7 +536,7 @@ func haltReplicas(ctx context.Context, n *node.Node, run *ops.Run, op operation)
 	case op.Rescue != nil:
 	case l.Record.Owner != op.Node:
 		return cluster.Errorf(cluster.CodeConflict, "%s is no longer the primary: repeat the command", op.Node)
-	case l.Serving() == "" && op.Target == Target{}:
+	case l.Serving() == "" && op.Target.IsLatest():
 		return cluster.Errorf(cluster.CodeConflict,
 			"the primary %s has failed, and the last commits may be only on its disk: see pgha status", op.Node)
 	}

@@ -36,7 +36,7 @@ func backupsEnabled(n *node.Node) bool {
 // unknownPointWarning returns a warning for a restore point that pgha did not create, if its absence would be detected only
 // during the outage. Otherwise it returns "".
 func (m *Manager) unknownPointWarning(ctx context.Context, n *node.Node, o preflight) string {
-	if o.step != stepBegin || o.copiesFirst() || o.to.point == "" || !m.pointTime(ctx, o.to.point).IsZero() {
+	if o.step != stepBegin || o.copiesFirst() || o.to.Point == "" || !m.pointTime(ctx, o.to.Point).IsZero() {
 		return ""
 	}
 	names := "none"
@@ -47,7 +47,7 @@ func (m *Manager) unknownPointWarning(ctx context.Context, n *node.Node, o prefl
 		}
 	}
 	return fmt.Sprintf("there is no record of a restore point %q (most recent: %s). "+
-		"A missing point is detected only during the outage: check with --beside first", o.to.point, names)
+		"A missing point is detected only during the outage: check with --beside first", o.to.Point, names)
 }
 
 // describe returns the operator's plan, with its effects and costs.
@@ -80,9 +80,9 @@ func (p preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 		lost = fmt.Sprintf("Every commit since %s is discarded.", formatTime(p.lastApplied().Stopped))
 	case op.Rescue != nil:
 		lost = p.describeRescue()
-	case !p.to.at.IsZero():
-		lost = fmt.Sprintf("Every commit after %s is discarded: the last %s.", op.To, api.Age(now.Sub(p.to.at)))
-	case p.to.point != "", p.to.position.isSet():
+	case !p.to.At.IsZero():
+		lost = fmt.Sprintf("Every commit after %s is discarded: the last %s.", op.To, api.Age(now.Sub(p.to.At)))
+	case p.to.Point != "", p.to.Position.isSet():
 		lost = fmt.Sprintf("Every commit after %s is discarded.", op.To)
 	default:
 		lost = "No commit to a logged table is lost: the database is rebuilt from its backup."
@@ -114,7 +114,7 @@ func (p preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 	}
 	if p.copiesFirst() {
 		during := "Writes made during the copy are discarded too; --offline prevents them."
-		if op.Target == (Target{}) {
+		if op.Target.IsLatest() {
 			during = "Writes made during the copy are kept."
 		}
 		plan.Steps[1] = fmt.Sprintf("The cluster keeps serving during the copy (%s). %s Then clients are disconnected while PostgreSQL restarts.",

@@ -272,7 +272,7 @@ func (p recoveryPlan) linkedDirs(ctx context.Context, data string) (dirs []linke
 }
 
 // planReplacement plans a recovery and checks that the copy fits next to the live data.
-func (m *Manager) planReplacement(ctx context.Context, t target) (recoveryPlan, error) {
+func (m *Manager) planReplacement(ctx context.Context, t Target) (recoveryPlan, error) {
 	plan, err := m.planRecovery(ctx, t)
 	if err != nil {
 		return plan, err

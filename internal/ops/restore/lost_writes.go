@@ -32,12 +32,12 @@ func (m *Manager) describeLostWrites(ctx context.Context, n *node.Node, o prefli
 	if o.step != stepBegin || o.leader == "" {
 		return ""
 	}
-	at := o.to.at
+	at := o.to.At
 	switch {
 	case o.undo:
 		at = o.lastApplied().Stopped
-	case o.to.point != "":
-		at = m.pointTime(ctx, o.to.point)
+	case o.to.Point != "":
+		at = m.pointTime(ctx, o.to.Point)
 	}
 	if at.IsZero() {
 		return ""

@@ -59,19 +59,19 @@ func TestPlanRecoveryAfterUpgradeRollback(t *testing.T) {
 	for _, tc := range []struct {
 		name string
 		repo listOnlyEngine
-		to   target
+		to   Target
 		want string
 		err  string
 	}{
-		{"before the upgrade", all, target{at: at("05:00")}, "15-1", ""},
-		{"after the way back", all, target{at: at("14:30")}, "15-3", ""},
-		{"the newest state", all, target{}, "15-3", ""},
-		{"before all backups", all, target{at: at("01:00")}, "", "the oldest time is 2026-12-21 02:00:01+00"},
-		{"while the other version ran, before its first backup", all, target{at: at("09:30")}, "",
+		{"before the upgrade", all, Target{At: at("05:00")}, "15-1", ""},
+		{"after the way back", all, Target{At: at("14:30")}, "15-3", ""},
+		{"the newest state", all, Target{}, "15-3", ""},
+		{"before all backups", all, Target{At: at("01:00")}, "", "the oldest time is 2026-12-21 02:00:01+00"},
+		{"while the other version ran, before its first backup", all, Target{At: at("09:30")}, "",
 			"WAL is missing from 2026-12-21 09:00:00+00: choose a time before it"},
-		{"while the other version ran", all, target{at: at("10:30")}, "", "the cluster ran PostgreSQL 17 then"},
-		{"before the upgrade, without a new backup", noNewBackup, target{at: at("05:00")}, "15-1", ""},
-		{"the newest state, without a new backup", noNewBackup, target{}, "", "WAL is missing from 2026-12-21 09:00:00+00"},
+		{"while the other version ran", all, Target{At: at("10:30")}, "", "the cluster ran PostgreSQL 17 then"},
+		{"before the upgrade, without a new backup", noNewBackup, Target{At: at("05:00")}, "15-1", ""},
+		{"the newest state, without a new backup", noNewBackup, Target{}, "", "WAL is missing from 2026-12-21 09:00:00+00"},
 	} {
 		file := config.File{Name: "n1", Role: cluster.RoleData}
 		file.Postgres.BinDir = "/usr/lib/postgresql/15/bin"
@@ -115,11 +115,11 @@ func testTasksAllowSlowListing(t *testing.T) {
 	m := cluster.Member{Name: "n1"}
 	for name, call := range map[string]func() error{
 		"beside": func() error {
-			_, err := InspectSideTask.RunOn(t.Context(), n, m, InspectRequest{To: &Target{}})
+			_, err := InspectSideTask.RunOn(t.Context(), n, m, InspectRequest{To: new(Latest())})
 			return err
 		},
 		"whole": func() error {
-			_, err := PreflightTask.RunOn(t.Context(), n, m, PreflightRequest{To: &Target{}})
+			_, err := PreflightTask.RunOn(t.Context(), n, m, PreflightRequest{To: new(Latest())})
 			return err
 		},
 	} {

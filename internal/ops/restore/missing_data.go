@@ -67,7 +67,7 @@ func (w Workspace) allowDelta() error {
 
 // archivedTimeline returns the timeline of the repository's latest state, or 0 if it has none.
 func (m *Manager) archivedTimeline(ctx context.Context) uint32 {
-	plan, err := m.planRecovery(ctx, target{archiveEnd: true})
+	plan, err := m.planRecovery(ctx, Target{ArchiveEnd: true})
 	if err != nil {
 		return 0 // an earlier target may still be restorable
 	}

@@ -136,7 +136,7 @@ const (
 type request struct {
 	restoreState
 	undo        bool
-	to          target // unused for undo
+	to          Target // unused for undo
 	leader      string // "" if there is no primary
 	gateOwner   string // the last primary; "" if unknown
 	unreachable []string
@@ -178,7 +178,7 @@ func decideStep(req request) (step, error) {
 		return stepDone, nil
 	case req.isRescue():
 		return stepBegin, nil
-	case req.leader == "" && !req.undo && req.to == target{}:
+	case req.leader == "" && !req.undo && req.to.IsLatest():
 		_, err := DecideRescue(req.outage)
 		return "", err
 	case len(req.unreachable) > 0:

@@ -38,8 +38,8 @@ func TestDecideMayRun(t *testing.T) {
 }
 
 func TestDecideStep(t *testing.T) {
-	at := target{at: date(t, "2026-12-21 14:02:59+00")}
-	other := target{point: "p"}
+	at := Target{At: date(t, "2026-12-21 14:02:59+00")}
+	other := Target{Point: "p"}
 	inPhase := func(p phase, undo bool) restoreState {
 		op := &operation{Phase: p, Node: "n1", To: at.String(), Undo: undo}
 		if undo {
@@ -109,7 +109,7 @@ func TestDecideStep(t *testing.T) {
 // If the target changes after a partial overwrite, the operator must confirm the new target.
 func TestResumePlanShowsNewTarget(t *testing.T) {
 	current := &operation{Phase: phaseSwap, To: "point:old", Discard: true}
-	o := preflight{request: request{restoreState: restoreState{Current: current}, to: target{point: "new"}}, step: stepResume}
+	o := preflight{request: request{restoreState: restoreState{Current: current}, to: Target{Point: "new"}}, step: stepResume}
 	if p := o.describe(nil, time.Now()); !strings.Contains(p.Title, "the restore to point:new") {
 		t.Errorf("the plan is: %s", p.Title)
 	}

@@ -25,20 +25,20 @@ func (op operation) isOverwriting() bool { return op.Discard && op.Phase == phas
 
 // checkOverwrite checks, while the data is still intact, that the archived WAL reaches the recovery target.
 func (m *Manager) checkOverwrite(ctx context.Context, op operation, control pgtool.Control) error {
-	plan, err := m.planOverwrite(ctx, op.Target.target())
+	plan, err := m.planOverwrite(ctx, op.Target)
 	if err == nil {
 		_, err = m.withRemainingWAL(ctx, op, plan) // only for its checks
 	}
 	if err != nil || control.Timeline == 0 { // without WAL, no commit can be overwritten
 		return err
 	}
-	passesArchive := plan.to.at.After(plan.last.at.Add(time.Second)) || plan.to.archiveEnd && m.hasDatabase()
+	passesArchive := plan.to.At.After(plan.last.at.Add(time.Second)) || plan.to.ArchiveEnd && m.hasDatabase()
 	if control.State != cleanShutdown && passesArchive {
 		return cluster.Errorf(cluster.CodeConflict,
 			"the last WAL was archived at %s, and later commits are only in the data that --discard would overwrite: choose an earlier time",
 			formatTime(plan.last.at))
 	}
-	if !plan.to.at.IsZero() {
+	if !plan.to.At.IsZero() {
 		_, err := plan.findStop(ctx, plan.first(), m.n.Config.Postgres.DataDir)
 		if err != nil && !errors.As(err, new(laterBackupError)) { // an older backup serves then
 			return err
@@ -58,7 +58,7 @@ func (m *Manager) overwrite(ctx context.Context, op operation) (out Result, err 
 	if mark, ok, err := readMarker(dataDir, op.ID); err != nil || ok {
 		return mark.Result, err
 	}
-	plan, err := m.planOverwrite(ctx, op.Target.target())
+	plan, err := m.planOverwrite(ctx, op.Target)
 	if err != nil {
 		return out, asRefusal(err)
 	}
@@ -78,11 +78,11 @@ func (m *Manager) overwrite(ctx context.Context, op operation) (out Result, err 
 }
 
 // planOverwrite plans a recovery that overwrites this node's data.
-func (m *Manager) planOverwrite(ctx context.Context, t target) (plan recoveryPlan, err error) {
+func (m *Manager) planOverwrite(ctx context.Context, t Target) (plan recoveryPlan, err error) {
 	// A missing restore point would be detected only after the data was overwritten.
-	if t.point != "" && m.pointTime(ctx, t.point).IsZero() {
+	if t.Point != "" && m.pointTime(ctx, t.Point).IsZero() {
 		return plan, cluster.Errorf(cluster.CodeBadRequest,
-			"the time of the restore point %q is unknown: with --discard give a time", t.point)
+			"the time of the restore point %q is unknown: with --discard give a time", t.Point)
 	}
 	if plan, err = m.planRecovery(ctx, t); err != nil {
 		return plan, err

@@ -92,5 +92,5 @@ func decideBackupsBefore(p Position, cov coverage, size uint64) ([]pgbackrest.Ba
 		return nil, cluster.Errorf(cluster.CodeBadRequest, "the oldest position is %s: there is no earlier backup", p)
 	}
 	gaps := slices.DeleteFunc(slices.Clone(cov.gaps), func(g pgbackrest.Gap) bool { return segmentNumber(g.First, size) > p.LSN/size })
-	return decideBaseBackups(target{}, coverage{usable, gaps})
+	return decideBaseBackups(Target{}, coverage{usable, gaps})
 }

@@ -11,7 +11,7 @@ import (
 )
 
 func (m *Manager) prepare(ctx context.Context, req PrepareRequest) (none node.None, err error) {
-	t := req.To.target()
+	t := req.To
 	ctx, release, err := m.beginJob(ctx, "the restore to "+t.String())
 	if err != nil {
 		return none, err
@@ -28,7 +28,7 @@ func (m *Manager) prepare(ctx context.Context, req PrepareRequest) (none node.No
 	}
 	rec, done := m.newCopy(ctx, plan), preparedCopy{id: req.ID}
 	rec.background, rec.hooks = true, m.trackCopy(claim)
-	if t == (target{}) {
+	if t.IsLatest() {
 		done.warning, err = rec.tryCandidates(ctx, plan, func(c candidate, _ bool) error {
 			done.unfinished = &c
 			if err := rec.copyBackup(ctx, plan.engine, c); err != nil {

@@ -22,7 +22,7 @@ func TestPacedReplayEndsAtPlannedWAL(t *testing.T) {
 	f.backUp(t)
 	execSQL(t, f.live, "CREATE TABLE t AS SELECT 'planned' AS v")
 	must.Succeed(t, f.engine.Check(t.Context()))
-	plan := f.plan(t, target{})
+	plan := f.plan(t, Latest())
 	execSQL(t, f.live, "UPDATE t SET v = 'later'")
 	must.Succeed(t, f.engine.Check(t.Context()))
 	ctx := pace.With(t.Context(), pace.Options{Share: pace.Manual, HasClients: func() bool { return false }})

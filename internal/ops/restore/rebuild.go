@@ -138,7 +138,7 @@ func (m *Manager) archiveRemainingWAL(ctx context.Context, op operation) (contro
 	if control, err = m.readControl(ctx); err != nil {
 		return control, err
 	}
-	if op.Target == (Target{}) && control.State != cleanShutdown {
+	if op.Target.IsLatest() && control.State != cleanShutdown {
 		return control, cluster.Errorf(cluster.CodeConflict,
 			"PostgreSQL on %s did not shut down cleanly, so its last commits are not archived: repeat the command", op.Node)
 	}
@@ -186,7 +186,7 @@ func (w Workspace) writeMarker(id string, out Result) error {
 
 // completeCopy finishes the copy of [PrepareTask] after the primary has stopped, or restores one if there is none.
 func (m *Manager) completeCopy(ctx context.Context, op operation, control pgtool.Control) (out Result, err error) {
-	t, ready := op.Target.target(), m.takePrepared(op.ID)
+	t, ready := op.Target, m.takePrepared(op.ID)
 	rec := m.newCopy(ctx, recoveryPlan{to: t})
 	// A promotion during the copy may have taken the same timeline number.
 	if mark, ok, err := readMarker(rec.dataDir(), op.ID); err != nil || ok && mark.Timeline > rec.highestTimeline {
@@ -234,7 +234,7 @@ func archivedEnd(control pgtool.Control) (uint64, error) {
 
 // checkLastWALArchived refuses a restore to the latest state if the repository lacks the stopped primary's last WAL file.
 func checkLastWALArchived(plan recoveryPlan, control pgtool.Control) error {
-	if plan.to != (target{}) {
+	if !plan.to.IsLatest() {
 		return nil
 	}
 	end, err := archivedEnd(control)
@@ -247,7 +247,7 @@ func checkLastWALArchived(plan recoveryPlan, control pgtool.Control) error {
 // newCopy is the recovery into a new directory that will replace this node's data.
 func (m *Manager) newCopy(ctx context.Context, plan recoveryPlan) *recovery {
 	p := m.rebuildWorkspace()
-	p.highestTimeline, p.external = m.highestTimeline(ctx), m.captureExternalState(operation{Target: plan.to.wire()})
+	p.highestTimeline, p.external = m.highestTimeline(ctx), m.captureExternalState(operation{Target: plan.to})
 	return p.replacementRecovery(filepath.Clean(m.n.Config.Postgres.DataDir), plan, m.trackProgress())
 }
 

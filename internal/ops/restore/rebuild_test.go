@@ -83,7 +83,7 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 	must.Succeed(t, os.Symlink(wal, filepath.Join(live, walDir)))
 
 	p := s.workspace()
-	plan := s.plan(t, target{at: before})
+	plan := s.plan(t, Target{At: before})
 	const rows = "SELECT string_agg(id::text, ' ' ORDER BY id) FROM orders"
 	result, err := p.replacementRecovery(live, plan, progressHooks{}).restoreDurable(ctx, plan)
 	must.Succeed(t, err)
@@ -160,7 +160,7 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 	}
 
 	// Restore the same backup to the end of each timeline: as a side instance, then by overwriting.
-	side, err := p.restoreScratch(ctx, s.plan(t, target{}), true, progressHooks{})
+	side, err := p.restoreScratch(ctx, s.plan(t, Latest()), true, progressHooks{})
 	must.Succeed(t, err)
 	conn, err = side.connect(ctx, "postgres")
 	must.Succeed(t, err)
@@ -169,7 +169,7 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 	}
 	must.Succeed(t, conn.Close(ctx))
 	must.Succeed(t, side.destroy(ctx))
-	plan = s.plan(t, target{timeline: 2})
+	plan = s.plan(t, Target{Timeline: 2})
 	former.existingData = live
 	// Simulate timelines created while archiving was off.
 	former.highestTimeline = 9

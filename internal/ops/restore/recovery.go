@@ -58,7 +58,7 @@ type damagedBackupError struct{ error }
 func (d damagedBackupError) Unwrap() error { return d.error }
 
 // isWorthTrying reports whether the next candidate can succeed after a candidate failed with err.
-func isWorthTrying(next, failed candidate, to target, err error) bool {
+func isWorthTrying(next, failed candidate, to Target, err error) bool {
 	var later laterBackupError
 	var unreached targetNotReachedError
 	var early earlyEndError
@@ -68,7 +68,7 @@ func isWorthTrying(next, failed candidate, to target, err error) bool {
 			return true // the WAL between the two may be damaged
 		}
 		// A restore point may be older than the backup.
-		return next.timeline != failed.timeline || to.point != "" && compareBackups(next.Backup, failed.Backup) < 0
+		return next.timeline != failed.timeline || to.Point != "" && compareBackups(next.Backup, failed.Backup) < 0
 	case next.timeline != failed.timeline:
 		return false // the target may well be on the first timeline, and then this one has another state
 	case errors.As(err, &early):
@@ -204,9 +204,9 @@ func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) 
 		return nil, err
 	}
 	switch {
-	case plan.to.position.isSet():
-		s, err = r.replayToPosition(ctx, c, plan.to.position.LSN)
-	case plan.to.at.IsZero():
+	case plan.to.Position.isSet():
+		s, err = r.replayToPosition(ctx, c, plan.to.Position.LSN)
+	case plan.to.At.IsZero():
 		return r.replay(ctx, c.timeline, plan.to.settings())
 	default:
 		s, err = r.replayToTime(ctx, plan, c)

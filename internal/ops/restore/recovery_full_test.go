@@ -14,14 +14,14 @@ import (
 	"pgha/tests/kit/safety"
 )
 
-func (f *fixture) now(t *testing.T) (to target) {
+func (f *fixture) now(t *testing.T) (to Target) {
 	t.Helper()
-	must.Succeed(t, f.live.QueryRow(t.Context(), "SELECT clock_timestamp()").Scan(&to.at))
+	must.Succeed(t, f.live.QueryRow(t.Context(), "SELECT clock_timestamp()").Scan(&to.At))
 	return to
 }
 
 // checkRestore restores a target into a scratch server and checks the result of a query. It returns the warning.
-func (f *fixture) checkRestore(t *testing.T, to target, query, want string) string {
+func (f *fixture) checkRestore(t *testing.T, to Target, query, want string) string {
 	t.Helper()
 	got, err := f.workspace().restoreScratch(t.Context(), f.plan(t, to), true, progressHooks{})
 	must.Succeed(t, err)
@@ -42,7 +42,7 @@ func TestRestoreBeforeDrop(t *testing.T) {
 	}
 	execSQL(t, s.live, "CREATE TABLE orders (id text)")
 	s.backUp(t)
-	targets := map[string]target{"a b": s.now(t)} // no commit since the backup
+	targets := map[string]Target{"a b": s.now(t)} // no commit since the backup
 	execSQL(t, s.live, "DROP DATABASE a")
 	execSQL(t, s.live, "INSERT INTO orders VALUES (1)")
 	targets["1 b"] = s.now(t)
@@ -57,7 +57,7 @@ func TestRestoreBeforeDrop(t *testing.T) {
 			t.Errorf("%s: %s", want, warning)
 		}
 	}
-	if warning := s.checkRestore(t, target{}, query, "1"); !strings.Contains(warning, "database template1 was already being dropped") {
+	if warning := s.checkRestore(t, Target{}, query, "1"); !strings.Contains(warning, "database template1 was already being dropped") {
 		t.Errorf("the warning about an invalid database is %q", warning)
 	}
 }
@@ -75,10 +75,10 @@ func TestRestoreFromOlderBackup(t *testing.T) {
 	for _, file := range manifests {
 		must.Succeed(t, os.Truncate(file, 100))
 	}
-	if warning := s.checkRestore(t, target{}, "SELECT id FROM public.orders", "1 2 3"); !strings.Contains(warning, "I cannot be restored") {
+	if warning := s.checkRestore(t, Target{}, "SELECT id FROM public.orders", "1 2 3"); !strings.Contains(warning, "I cannot be restored") {
 		t.Errorf("the warning about the skipped backup is %q", warning)
 	}
-	if first := s.plan(t, target{}).first(); !first.Full || first.IsSuspect() {
+	if first := s.plan(t, Latest()).first(); !first.Full || first.IsSuspect() {
 		t.Errorf("the next restore begins with %+v", first.Backup)
 	}
 }
@@ -94,7 +94,7 @@ func TestRestoreWithRaisedPreparedLimit(t *testing.T) {
 	s.live, _ = s.startLive(t)
 	execSQL(t, s.live, "BEGIN; LOCK orders; PREPARE TRANSACTION 'xa'")
 	must.Succeed(t, switchAndArchiveWAL(t.Context(), s.live))
-	if warning := s.checkRestore(t, target{}, "SELECT gid FROM pg_prepared_xacts", "xa"); warning != "" {
+	if warning := s.checkRestore(t, Target{}, "SELECT gid FROM pg_prepared_xacts", "xa"); warning != "" {
 		t.Error(warning)
 	}
 }
@@ -111,7 +111,7 @@ func TestCheckReadsGINIndexes(t *testing.T) {
 	must.Succeed(t, f.Close())
 	s.backUp(t)
 	must.Succeed(t, switchAndArchiveWAL(t.Context(), s.live))
-	got, err := s.workspace().restoreScratch(t.Context(), s.plan(t, target{}), false, progressHooks{})
+	got, err := s.workspace().restoreScratch(t.Context(), s.plan(t, Latest()), false, progressHooks{})
 	must.Succeed(t, err)
 	check, err := got.checkIntegrity(t.Context(), api.RestoreCheck{Started: time.Now()}, time.Time{})
 	must.Succeed(t, got.destroy(t.Context()))

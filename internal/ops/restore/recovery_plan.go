@@ -25,17 +25,17 @@ func (m *Manager) newSelector(ctx context.Context) selector {
 }
 
 // planRecovery plans a recovery from the current repositories, or else from a former repository.
-func (m *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan, err error) {
+func (m *Manager) planRecovery(ctx context.Context, t Target) (plan recoveryPlan, err error) {
 	s := m.newSelector(ctx)
-	if t.point != "" {
-		point := m.findPoint(ctx, t.point)
+	if t.Point != "" {
+		point := m.findPoint(ctx, t.Point)
 		s.pointTime, s.pointPosition = point.At, point.Position
 	}
 	if c := m.state.Cached(); c != nil {
 		s.forks = c.Forks
 	}
 	if periods := m.misdated.Cached(); periods != nil {
-		s.misdatedBy = periods.offsetAt(t.at)
+		s.misdatedBy = periods.offsetAt(t.At)
 	}
 	e, engineErr := m.engine()
 	if engineErr == nil {
@@ -67,7 +67,7 @@ func (m *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan
 // preferNewerBase returns the plan with the newest base backup. After a move to another site and back, the nodes' repositories
 // have older backups but no WAL of the time in between.
 func (m *Manager) preferNewerBase(ctx context.Context, s selector, plan recoveryPlan) recoveryPlan {
-	w, at := m.n.World(), cmp.Or(plan.to.at, s.pointTime)
+	w, at := m.n.World(), cmp.Or(plan.to.At, s.pointTime)
 	if at.IsZero() || !cluster.HasSites(w.Members) || w.Backups == nil || at.After(w.Backups.Since) {
 		return plan
 	}
@@ -90,7 +90,7 @@ func (m *Manager) formerEngines() []Engine {
 }
 
 // planWithPendingWAL does not report WAL as missing while the primary can still archive it, for example after a switchover.
-func (m *Manager) planWithPendingWAL(ctx context.Context, s selector, e Engine, t target) (recoveryPlan, error) {
+func (m *Manager) planWithPendingWAL(ctx context.Context, s selector, e Engine, t Target) (recoveryPlan, error) {
 	for start := time.Now(); ; {
 		plan, err := s.plan(ctx, e, t)
 		var gap missingWALError

@@ -18,7 +18,7 @@ func TestWorthTrying(t *testing.T) {
 	cause := errors.New("cause")
 	for name, tc := range map[string]struct {
 		err  error
-		to   target
+		to   Target
 		want [3]bool // older, newer, other timeline
 	}{
 		"a missing file":        {err: damagedBackupError{cause}, want: [3]bool{true, true, false}},
@@ -27,7 +27,7 @@ func TestWorthTrying(t *testing.T) {
 		"unreadable WAL":        {err: walFetchError{error: cause}, want: [3]bool{false, true, false}},
 		"a younger tablespace":  {err: lateTablespaceError{cause}, want: [3]bool{false, true, false}},
 		"a time after the WAL":  {err: targetNotReachedError{}, want: [3]bool{false, false, true}},
-		"an older named target": {err: targetNotReachedError{}, to: target{point: "p"}, want: [3]bool{true, false, true}},
+		"an older named target": {err: targetNotReachedError{}, to: Target{Point: "p"}, want: [3]bool{true, false, true}},
 	} {
 		for i, next := range []candidate{older, newer, otherTimeline} {
 			if got := isWorthTrying(next, failed, tc.to, tc.err); got != tc.want[i] {
@@ -39,7 +39,7 @@ func TestWorthTrying(t *testing.T) {
 
 func TestDecideReached(t *testing.T) {
 	now := time.Now()
-	point, past := recoveryPlan{to: target{point: "p"}, pointTime: now}, recoveryPlan{to: target{at: now}}
+	point, past := recoveryPlan{to: Target{Point: "p"}, pointTime: now}, recoveryPlan{to: Target{At: now}}
 	for name, tc := range map[string]struct {
 		plan            recoveryPlan
 		end             recoveryEnd
@@ -63,7 +63,7 @@ func TestDecideComplete(t *testing.T) {
 	const size = pgbackrest.DefaultSegmentSize
 	stopped := pgtool.Control{Checkpoint: "0/9000028", Timeline: 2, SegmentSize: size}
 	for name, tc := range map[string]struct {
-		to       target
+		to       Target
 		timeline uint32
 		lastFile uint64
 		refused  bool
@@ -71,7 +71,7 @@ func TestDecideComplete(t *testing.T) {
 		"all WAL":              {timeline: 2, lastFile: 8},
 		"the last file lacks":  {timeline: 2, lastFile: 7, refused: true},
 		"another timeline":     {timeline: 1, lastFile: 8, refused: true},
-		"a target in the past": {to: target{point: "p"}, timeline: 1, lastFile: 3},
+		"a target in the past": {to: Target{Point: "p"}, timeline: 1, lastFile: 3},
 	} {
 		c := candidate{history: history{timeline: tc.timeline}, walEnd: (tc.lastFile - 1) * size}
 		if err := checkLastWALArchived(recoveryPlan{to: tc.to, candidates: []candidate{c}}, stopped); (err != nil) != tc.refused {

@@ -15,11 +15,11 @@ const maxPreparedXacts = 1 << 16
 
 // settings returns PostgreSQL's settings for the target. They go on the server's command line, which needs no quoting: pgBackRest
 // would write a restore point's name into a file unescaped.
-func (t target) settings() map[string]string {
+func (t Target) settings() map[string]string {
 	switch {
-	case t.point != "":
-		return map[string]string{"recovery_target_name": t.point}
-	case t.at.IsZero():
+	case t.Point != "":
+		return map[string]string{"recovery_target_name": t.Point}
+	case t.At.IsZero():
 		return nil
 	}
 	return map[string]string{"recovery_target_time": t.String()}

@@ -136,7 +136,7 @@ func (req request) isRescue() bool {
 	}
 	ownerHasData := slices.ContainsFunc(req.outage.Nodes,
 		func(d DataNode) bool { return d.Name == req.gateOwner && d.Data == api.DataDirPresent })
-	return req.to == target{} || !ownerHasData || slices.ContainsFunc(req.outage.Nodes, DataNode.isAbsent)
+	return req.to.IsLatest() || !ownerHasData || slices.ContainsFunc(req.outage.Nodes, DataNode.isAbsent)
 }
 
 // checkKnownLoss refuses to restore "the latest state" if a later one is known. Any other target says itself what is given up.
@@ -159,7 +159,7 @@ func (op operation) keepsFormerData() bool {
 }
 
 // setTarget sets the operator's target. For a rescue, the latest state is whatever the archive reaches.
-func (op *operation) setTarget(t target) {
-	t.archiveEnd = op.Rescue != nil && t == target{}
-	op.To, op.Target = t.String(), t.wire()
+func (op *operation) setTarget(t Target) {
+	t.ArchiveEnd = op.Rescue != nil && t.IsLatest()
+	op.To, op.Target = t.String(), t
 }

@@ -36,7 +36,7 @@ func TestRescueReplaysRemainingWAL(t *testing.T) {
 	must.Succeed(t, os.Rename(control, control+".lost"))
 	defer func() { must.Succeed(t, os.Rename(control+".lost", control)) }()
 
-	plan := s.plan(t, target{archiveEnd: true})
+	plan := s.plan(t, Target{ArchiveEnd: true})
 	reported := describeRepository(plan, nil)
 	new(ownWAL).addTo(ctx, &reported, remains)
 	if reported.Continued != reported.OwnWAL || reported.Continued.LSN <= reported.LSN {
@@ -56,7 +56,7 @@ func TestRescueReplaysRemainingWAL(t *testing.T) {
 	if err != nil || len(rows) != 3 {
 		safety.LostCommits.Errorf(t, "the restore has the orders %v: %v", rows, err)
 	}
-	archived := describeRepository(s.plan(t, target{archiveEnd: true}), nil)
+	archived := describeRepository(s.plan(t, Target{ArchiveEnd: true}), nil)
 	if lastFile := reported.OwnWAL.LSN / plan.segmentSize * plan.segmentSize; archived.LSN != lastFile {
 		t.Errorf("the archive ends at %X, and the unfinished file begins at %X", archived.LSN, lastFile)
 	}

@@ -86,7 +86,7 @@ func TestOnlyRescueIgnoresSilentNode(t *testing.T) {
 		want step
 	}{
 		"latest":                    {request{}, stepBegin},
-		"a restore point":           {request{to: target{point: "p"}}, stepBegin},
+		"a restore point":           {request{to: Target{Point: "p"}}, stepBegin},
 		"it still renews its lease": {request{leader: "n1"}, ""},
 		"an undo":                   {request{undo: true, restoreState: restoreState{Last: &operation{}}}, ""},
 	} {
@@ -119,7 +119,7 @@ func TestDescribeRepository(t *testing.T) {
 				backups:  []pgbackrest.Backup{{Repo: 1, From: first, To: first, StopLSN: 2*size + 99, Archive: "15-1"}},
 				archives: map[string]pgbackrest.Archive{"15-1": stored},
 			}
-			got := describeRepository(selector{}.plan(t.Context(), e, target{archiveEnd: true}))
+			got := describeRepository(selector{}.plan(t.Context(), e, Target{ArchiveEnd: true}))
 			reaches := got.LSN == (wantLast+1)*size && got.Until.Unix() == int64(wantLast) && got.Timeline == int(wantLast/2)
 			if wantLast == 0 && got.State != api.RepositoryEmpty || wantLast != 0 && !reaches {
 				t.Errorf("files of %d bytes, without file %d: %+v", size, missing, got)
@@ -165,7 +165,7 @@ func TestOutageIsReadFromReports(t *testing.T) {
 func TestFormerDataWithNewerCommitsNeverExpires(t *testing.T) {
 	for newer, want := range map[string]string{"n1": "", "n2": "data.aside"} {
 		op := operation{Node: "n1", Aside: "data.aside", Rescue: &Rescue{MayBeNewer: []string{newer}}}
-		op.setTarget(target{})
+		op.setTarget(Target{})
 		if fork, _ := op.forkTo(2); fork.Aside != want {
 			t.Errorf("%s may be newer, and %q expires", newer, fork.Aside)
 		}

@@ -159,7 +159,7 @@ func (m *Manager) archiveBeforeOverwrite(ctx context.Context, op operation) erro
 	if _, isDone, err := readMarker(dataDir, op.ID); err != nil || isDone || !op.replaysRemainingWAL() {
 		return err
 	}
-	plan, err := m.planOverwrite(ctx, op.Target.target())
+	plan, err := m.planOverwrite(ctx, op.Target)
 	if err != nil {
 		return asRefusal(err)
 	}

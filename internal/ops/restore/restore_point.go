@@ -101,7 +101,7 @@ func putPoints(ctx context.Context, n *node.Node, points []pointRecord, rev int6
 // validatePointName refuses a name that --to would not accept.
 func validatePointName(name string) error {
 	t, err := parseTarget(pointPrefix+name, time.Now(), time.Local)
-	if err == nil && t.point != strings.TrimSpace(name) {
+	if err == nil && t.Point != strings.TrimSpace(name) {
 		err = cluster.Errorf(cluster.CodeBadRequest, "%q is not a valid name for a restore point", name)
 	}
 	return err

@@ -34,7 +34,7 @@ func TestInterruptedCopyIsCleanedUp(t *testing.T) {
 	} {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		started := false
-		_, err := p.restoreScratch(ctx, s.plan(t, target{}), false, progressHooks{copied: func(float64) {
+		_, err := p.restoreScratch(ctx, s.plan(t, Latest()), false, progressHooks{copied: func(float64) {
 			if !started {
 				started = true
 				interrupt(cancel)
@@ -94,7 +94,7 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 
 	p := s.workspace()
 	const rows = "SELECT count(*)::text || ' ' || max(id) FROM orders"
-	for name, to := range map[string]target{"a time": {at: before}, "a point": {point: `Ann's \2027`}} {
+	for name, to := range map[string]Target{"a time": {At: before}, "a point": {Point: `Ann's \2027`}} {
 		var copied float64
 		side, err := p.restoreScratch(ctx, s.plan(t, to), true, progressHooks{copied: func(done float64) { copied = done }})
 		must.Succeed(t, err)
@@ -128,13 +128,13 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 	}
 
 	var unreached targetNotReachedError
-	_, err = p.restoreScratch(ctx, s.plan(t, target{at: time.Now()}), true, progressHooks{})
+	_, err = p.restoreScratch(ctx, s.plan(t, Target{At: time.Now()}), true, progressHooks{})
 	if !errors.As(err, &unreached) || unreached.lastCommit.Before(before) {
 		t.Errorf("a target after the last commit: %v, %v", err, unreached.lastCommit)
 	}
 	assertCleanedUp(t, "a target that was not reached", p)
 	// A time just before the reported last commit must be reachable.
-	side, err := p.restoreScratch(ctx, s.plan(t, target{at: unreached.lastCommit.Add(-time.Microsecond)}), true, progressHooks{})
+	side, err := p.restoreScratch(ctx, s.plan(t, Target{At: unreached.lastCommit.Add(-time.Microsecond)}), true, progressHooks{})
 	must.Succeed(t, err)
 
 	// After a crash, the next daemon must clean up without a handle to the server.
@@ -148,7 +148,7 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 	execSQL(t, s.live, "CREATE TABLESPACE slow LOCATION '"+slow+"'")
 	execSQL(t, s.live, "CREATE TABLE parcels (id int) TABLESPACE slow")
 	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
-	if _, err = p.restoreScratch(ctx, s.plan(t, target{}), true, progressHooks{}); !errors.As(err, new(lateTablespaceError)) ||
+	if _, err = p.restoreScratch(ctx, s.plan(t, Latest()), true, progressHooks{}); !errors.As(err, new(lateTablespaceError)) ||
 		!strings.Contains(err.Error(), "the tablespace in "+slow+" was created after the backup") {
 		t.Errorf("a tablespace of the living database is written to: %v", err)
 	}

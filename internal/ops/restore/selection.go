@@ -52,7 +52,7 @@ type candidate struct {
 // recoveryPlan lists the candidates for a target, best first.
 type recoveryPlan struct {
 	engine     Engine
-	to         target
+	to         Target
 	pointTime  time.Time
 	candidates []candidate
 	// rivals are on timelines that were active at the target time according to another clock.
@@ -70,7 +70,7 @@ type recoveryPlan struct {
 
 func (p recoveryPlan) first() candidate { return p.candidates[0] }
 
-// restoreOptions returns pgBackRest's options. They omit the target: see [target.settings].
+// restoreOptions returns pgBackRest's options. They omit the target: see [Target.settings].
 func (c candidate) restoreOptions() pgbackrest.RestoreOptions {
 	return pgbackrest.RestoreOptions{
 		Repo: c.Repo, Backup: c.Label, Timeline: c.timeline, CurrentTimeline: c.timeline == c.From.Timeline && c.timeline == c.To.Timeline,
@@ -88,16 +88,16 @@ type archive struct {
 }
 
 // plan lists the repositories and chooses the candidates for a target, or refuses it with the reason.
-func (s selector) plan(ctx context.Context, e Engine, t target) (recoveryPlan, error) {
+func (s selector) plan(ctx context.Context, e Engine, t Target) (recoveryPlan, error) {
 	p := recoveryPlan{engine: e, to: t, pointTime: s.pointTime, clock: s.clock, misdatedBy: s.misdatedBy, recorder: s.recorder}
 	info, err := e.Info(ctx)
 	if err != nil {
 		return p, err
 	}
-	at := cmp.Or(t.at, s.pointTime)
+	at := cmp.Or(t.At, s.pointTime)
 	var otherMajor []pgbackrest.Backup
 	info.Backups, otherMajor = splitByMajor(info.Backups, s.major)
-	if name := t.position.Archive; name != "" {
+	if name := t.Position.Archive; name != "" {
 		info.Backups = slices.DeleteFunc(info.Backups, func(b pgbackrest.Backup) bool { return b.Archive != name })
 		if len(info.Backups) == 0 {
 			return p, cluster.Errorf(cluster.CodeBadRequest, "the repository has no usable backup in the archive %s: check the position", name)
@@ -160,24 +160,24 @@ func (s selector) addCandidates(p *recoveryPlan, a *archive, at time.Time) error
 	if last.at.After(p.last.at) {
 		p.last = last
 	}
-	if p.to == (target{}) {
+	if p.to.IsLatest() {
 		p.abandonedHint = cmp.Or(p.abandonedHint, describeAbandoned(a.Archive, eras, s.segmentSize))
 	}
-	if position := cmp.Or(p.to.position, s.pointPosition); position.isSet() {
+	if position := cmp.Or(p.to.Position, s.pointPosition); position.isSet() {
 		backups, err := a.backupsFor(position, s.segmentSize)
 		p.candidates = append(p.candidates, a.candidates(backups, history{timeline: position.Timeline}, s.segmentSize)...)
-		if err == nil || p.to.point == "" { // after a failover, only the next timeline may have the point's file
+		if err == nil || p.to.Point == "" { // after a failover, only the next timeline may have the point's file
 			return err
 		}
 	}
-	histories := []history{{timeline: p.to.timeline}}
-	if p.to.timeline == 0 {
+	histories := []history{{timeline: p.to.Timeline}}
+	if p.to.Timeline == 0 {
 		// Timeline numbers begin again with each major version, so only the restores of this archive's period count.
 		forks := slices.DeleteFunc(slices.Clone(s.forks), func(t timelineFork) bool {
 			return t.At.Before(a.backups[0].Start) || a.closed && t.At.After(last.at)
 		})
 		histories = decideHistories(a.Archive, eras, forks, at, s.segmentSize)
-		if !p.to.at.IsZero() {
+		if !p.to.At.IsZero() {
 			s.addRivals(p, a, eras, forks)
 		}
 	}
@@ -192,7 +192,7 @@ func (s selector) addCandidates(p *recoveryPlan, a *archive, at time.Time) error
 			return err
 		}
 		backups, err := decideBaseBackups(p.to, k.until(at))
-		if err != nil && p.to.archiveEnd && !a.closed {
+		if err != nil && p.to.ArchiveEnd && !a.closed {
 			if found := a.candidatesBeforeGap(k.backups, h.timeline, s.segmentSize); len(found) > 0 {
 				p.candidates = append(p.candidates, found...)
 				continue

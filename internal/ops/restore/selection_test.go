@@ -97,9 +97,9 @@ func TestSelection(t *testing.T) {
 		if tc.change != nil {
 			tc.change(&s)
 		}
-		var to target
+		var to Target
 		if tc.to != "" {
-			to.at = at(tc.to)
+			to.At = at(tc.to)
 		}
 		plan, err := s.plan(t.Context(), listOnlyEngine{backups: s.backups, archives: map[string]pgbackrest.Archive{"15-1": s.Archive}}, to)
 		if tc.refusal != "" {

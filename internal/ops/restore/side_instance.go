@@ -31,21 +31,6 @@ var (
 	DropSideTask = node.Task[node.None, SideStatus]{Name: "drop-past", StallLimit: stallLimit}
 )
 
-// Target is the wire form of a recovery target. The zero value is the latest state.
-type Target struct {
-	At    time.Time `json:"at,omitzero"`
-	Point string    `json:"point,omitempty"`
-	// Timeline is replayed to its end; 0 selects the timeline that was active at the target.
-	Timeline uint32   `json:"timeline,omitempty"`
-	Position Position `json:"position,omitzero"`
-	// ArchiveEnd is set only in a rescue, in which no node of version 0.5.0 takes part.
-	ArchiveEnd bool `json:"archive_end,omitzero"`
-}
-
-func (t Target) target() target { return target{t.At, t.Point, t.Timeline, t.Position, t.ArchiveEnd} }
-
-func (t target) wire() Target { return Target{t.at, t.point, t.timeline, t.position, t.archiveEnd} }
-
 // InspectRequest asks for a node's [SideStatus] and, if To is set, whether that target is reachable.
 type InspectRequest struct {
 	To *Target `json:"to,omitempty"`
@@ -93,7 +78,7 @@ func (m *Manager) inspectSide(ctx context.Context, req InspectRequest) (SideStat
 	if req.To == nil {
 		return l, nil
 	}
-	plan, err := m.planScratch(ctx, req.To.target())
+	plan, err := m.planScratch(ctx, *req.To)
 	if err != nil {
 		return l, asRefusal(err)
 	}
@@ -104,7 +89,7 @@ func (m *Manager) inspectSide(ctx context.Context, req InspectRequest) (SideStat
 }
 
 // planScratch plans a recovery into a scratch server and checks the free space.
-func (m *Manager) planScratch(ctx context.Context, t target) (recoveryPlan, error) {
+func (m *Manager) planScratch(ctx context.Context, t Target) (recoveryPlan, error) {
 	plan, err := m.planRecovery(ctx, t)
 	if err != nil {
 		return plan, err
@@ -112,8 +97,7 @@ func (m *Manager) planScratch(ctx context.Context, t target) (recoveryPlan, erro
 	return plan, m.admitScratch(plan.first().Size, diskuse.Roomy)
 }
 
-func (m *Manager) startSide(ctx context.Context, to Target) (_ api.Beside, err error) {
-	t := to.target()
+func (m *Manager) startSide(ctx context.Context, t Target) (_ api.Beside, err error) {
 	ctx, release, err := m.beginJob(ctx, "the restore of a copy as of "+t.String())
 	if err != nil {
 		return api.Beside{}, err
@@ -209,7 +193,7 @@ func errSideExists(b api.Beside) error {
 
 // hostSurvey is the input for choosing the node that restores a copy.
 type hostSurvey struct {
-	to        target
+	to        Target
 	leader    string // "" if there is none
 	dataNodes []string
 	statuses  map[string]node.Result[SideStatus]
@@ -222,7 +206,7 @@ func decideHost(c hostSurvey) (name string, existing *api.Beside, err error) {
 		b := c.statuses[name].Value.Beside
 		switch {
 		case b == nil:
-		case b.To == c.to.String() && c.to != target{}: // "latest" has moved on since
+		case b.To == c.to.String() && !c.to.IsLatest(): // "latest" has moved on since
 			return name, b, nil
 		default:
 			return "", nil, errSideExists(*b)
@@ -280,7 +264,7 @@ func chooseSideHost(ctx context.Context, n *node.Node, req api.BesideRequest) (s
 	if err == nil {
 		c.leader = o.Leader // a side instance needs no leader
 	}
-	c.statuses = InspectSideTask.RunOnAll(ctx, n, InspectRequest{new(t.wire())})
+	c.statuses = InspectSideTask.RunOnAll(ctx, n, InspectRequest{new(t)})
 	c.dataNodes = slices.DeleteFunc(c.dataNodes, func(name string) bool { // an instance may predate a site move
 		return n.World().IsPassive(name) && c.statuses[name].Value.Beside == nil
 	})
@@ -328,7 +312,7 @@ func (m *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req
 	run.IfAborted("%s deletes its partial copy", c.name)
 	run.Report("%s: copying the backup of %s (%s)",
 		c.name, formatTime(c.statuses[c.name].Value.BackupEnd), formatBytes(c.statuses[c.name].Value.Size))
-	b, err := withNodeProgress(ctx, n, run, member, func() (api.Beside, error) { return StartSideTask.RunOn(ctx, n, member, c.to.wire()) })
+	b, err := withNodeProgress(ctx, n, run, member, func() (api.Beside, error) { return StartSideTask.RunOn(ctx, n, member, c.to) })
 	if err != nil {
 		return b, wrapNodeError(c.name, err)
 	}

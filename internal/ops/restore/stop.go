@@ -162,7 +162,7 @@ func (w *archivedWAL) offers(stops []locate.Stop) (out []offer) {
 // refuseClock is the refusal of a time that does not identify one state.
 // The offer whose last commit is nearest to what the primary's clock showed comes first.
 func (p recoveryPlan) refuseClock(offers []offer) error {
-	shown := p.to.at.Add(p.misdatedBy)
+	shown := p.to.At.Add(p.misdatedBy)
 	offers = slices.SortedStableFunc(slices.Values(offers), func(a, b offer) int {
 		return cmp.Compare(shown.Sub(a.Last).Abs(), shown.Sub(b.Last).Abs())
 	})
@@ -194,9 +194,9 @@ func (e laterBackupError) Unwrap() error { return e.error }
 func (p recoveryPlan) findStop(ctx context.Context, c candidate, dataDir string) (locate.Result, error) {
 	now := p.clock.Correct(time.Now())
 	w := p.openWAL(c, dataDir)
-	found := w.locate(ctx, p.to.at, now)
+	found := w.locate(ctx, p.to.At, now)
 	if p.misdatedBy != 0 { // the operator may have read the time from either clock
-		for _, stop := range w.locate(ctx, p.to.at.Add(p.misdatedBy), now).Stops {
+		for _, stop := range w.locate(ctx, p.to.At.Add(p.misdatedBy), now).Stops {
 			if !slices.Contains(found.Stops, stop) {
 				found.Stops = append(found.Stops, stop)
 			}
@@ -214,7 +214,7 @@ func (p recoveryPlan) findStop(ctx context.Context, c candidate, dataDir string)
 		}
 		seen[other.timeline] = true
 		rival := p.openWAL(other, dataDir)
-		for _, o := range rival.offers(rival.locate(ctx, p.to.at, now).Stops) {
+		for _, o := range rival.offers(rival.locate(ctx, p.to.At, now).Stops) {
 			if !slices.ContainsFunc(offers, func(known offer) bool { return known.Stop == o.Stop }) {
 				offers, ambiguous = append(offers, o), true
 			}
@@ -269,7 +269,7 @@ func (r *recovery) replayToTime(ctx context.Context, plan recoveryPlan, c candid
 		return nil, err
 	}
 	_, end, err := s.newTimeline(ctx)
-	unproven := found.Unreadable != nil && logTime(stoppedBeforeRE, s.readLogTail()).Sub(plan.to.at) > locate.MaxPause
+	unproven := found.Unreadable != nil && logTime(stoppedBeforeRE, s.readLogTail()).Sub(plan.to.At) > locate.MaxPause
 	if err == nil && end >= stop.Position && !unproven {
 		return s, nil
 	}

@@ -18,7 +18,7 @@ func TestRestoreWithMisdatedBackups(t *testing.T) {
 	must.Succeed(t, switchAndArchiveWAL(t.Context(), f.live))
 
 	// As if a slow clock had dated the second backup before the target.
-	plan := f.plan(t, target{})
+	plan := f.plan(t, Latest())
 	plan.to = before
 	got, err := f.workspace().restoreScratch(t.Context(), plan, true, progressHooks{})
 	must.Succeed(t, err)
@@ -64,10 +64,10 @@ func TestWriteCountWithSlowClock(t *testing.T) {
 	to := f.now(t)
 	f.execAt(t, 0, heartbeatSQL, "INSERT INTO orders VALUES (1)")
 	f.execAt(t, -time.Hour, "INSERT INTO orders VALUES (2)", heartbeatSQL)
-	if count := countWritesSince(t.Context(), f.live, to.at); count != 2 {
+	if count := countWritesSince(t.Context(), f.live, to.At); count != 2 {
 		t.Errorf("%d transactions are counted", count)
 	}
-	if count := countWritesSince(t.Context(), f.live, to.at.Add(-30*time.Minute)); count >= 0 {
+	if count := countWritesSince(t.Context(), f.live, to.At.Add(-30*time.Minute)); count >= 0 {
 		t.Errorf("%d transactions are counted from a misdated heartbeat", count)
 	}
 }

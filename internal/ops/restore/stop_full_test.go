@@ -38,7 +38,7 @@ func newClockFixture(t *testing.T) clockFixture {
 }
 
 // execAt runs statements while the server's clock is off, and returns the true time after them.
-func (f clockFixture) execAt(t *testing.T, offset time.Duration, statements ...string) target {
+func (f clockFixture) execAt(t *testing.T, offset time.Duration, statements ...string) Target {
 	t.Helper()
 	must.Succeed(t, f.clock.Set(offset))
 	for _, sql := range statements {
@@ -49,7 +49,7 @@ func (f clockFixture) execAt(t *testing.T, offset time.Duration, statements ...s
 }
 
 // offeredBy returns the positions of a refusal that names the clock.
-func offeredBy(t *testing.T, refusal error, count int) (all []target) {
+func offeredBy(t *testing.T, refusal error, count int) (all []Target) {
 	t.Helper()
 	if refusal == nil || !strings.Contains(refusal.Error(), "clock") {
 		safety.WrongRestoredData.Fatalf(t, "an ambiguous time is answered with %v", refusal)
@@ -88,11 +88,11 @@ func TestRestoreAfterClockSteps(t *testing.T) {
 	// The search for drops finds the statement although it is dated before the period, at the same position.
 	scanner := drops.NewScanner(majorOf(plan.first().Backup), plan.first().Start, "orders")
 	wal := plan.openWAL(plan.first(), f.freshHost().dataDir())
-	must.Succeed(t, wal.fetch(t.Context(), 1, wal.files[offered[0].position.LSN/wal.size].Segment))
+	must.Succeed(t, wal.fetch(t.Context(), 1, wal.files[offered[0].Position.LSN/wal.size].Segment))
 	data, err := os.ReadFile(wal.path())
 	must.Succeed(t, err)
 	must.Succeed(t, scanner.Read(strings.NewReader(string(data))))
-	if got := scanner.Positions(); len(got) != 1 || got[0] != offered[0].position.LSN || !scanner.HasWrongTimes(time.Now(), time.Minute) {
+	if got := scanner.Positions(); len(got) != 1 || got[0] != offered[0].Position.LSN || !scanner.HasWrongTimes(time.Now(), time.Minute) {
 		t.Errorf("the drops are at %x, want %s", got, offered[0])
 	}
 }

@@ -67,8 +67,8 @@ func (s selector) addRivals(p *recoveryPlan, a *archive, eras []pgbackrest.Timel
 	if a.copiedLater() {
 		evidence = nil
 	}
-	recorded := decideHistories(a.Archive, eras, forks, p.to.at, s.segmentSize)
-	for _, h := range decideHistories(a.Archive, eras, forksByOtherClocks(forks, evidence), p.to.at, s.segmentSize) {
+	recorded := decideHistories(a.Archive, eras, forks, p.to.At, s.segmentSize)
+	for _, h := range decideHistories(a.Archive, eras, forksByOtherClocks(forks, evidence), p.to.At, s.segmentSize) {
 		cov, err := a.coverageOf(h.timeline, s.segmentSize, "")
 		if err == nil && !slices.ContainsFunc(recorded, func(r history) bool { return r.timeline == h.timeline }) {
 			p.rivals = append(p.rivals, a.candidates(cov.backups, h, s.segmentSize)...)

@@ -67,7 +67,7 @@ func checkTable(ctx context.Context, n *node.Node, req api.TableRequest) (string
 	if err != nil {
 		return "", err
 	}
-	return tablerestore.SchemaFor(cmp.Or(t.at, requestTime(req.Asked))), conn.Close(ctx)
+	return tablerestore.SchemaFor(cmp.Or(t.At, requestTime(req.Asked))), conn.Close(ctx)
 }
 
 // describeSource is the step of a plan that provides the restored copy.

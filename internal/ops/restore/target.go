@@ -14,16 +14,23 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// target is a recovery target. The zero value is the latest state.
-type target struct {
-	at    time.Time
-	point string // a restore point
-	// timeline is replayed to its end; 0 selects the timeline that was active at the target.
-	timeline uint32
-	position Position
-	// archiveEnd is the newest state that the archive reaches. Unlike the latest state, it may lack commits.
-	archiveEnd bool
+// Target is a recovery target. At most one of At, Point and Position is set. Nodes exchange it, and etcd stores it.
+type Target struct {
+	At    time.Time `json:"at,omitzero"`
+	Point string    `json:"point,omitempty"` // the name of a restore point
+	// Timeline is replayed to its end; 0 selects the timeline that was active at the target.
+	Timeline uint32   `json:"timeline,omitempty"`
+	Position Position `json:"position,omitzero"`
+	// ArchiveEnd is the newest state that the archive reaches. Unlike the latest state, it may lack commits.
+	// It is set only in a rescue, in which no node of version 0.5.0 takes part.
+	ArchiveEnd bool `json:"archive_end,omitzero"`
 }
+
+// Latest returns the target that includes every commit. It is the zero value.
+func Latest() Target { return Target{} }
+
+// IsLatest reports whether the target includes every commit.
+func (t Target) IsLatest() bool { return t == Latest() }
 
 // timeLayout formats times so that they are also valid input.
 const timeLayout = "2006-01-02 15:04:05-07"
@@ -31,18 +38,18 @@ const timeLayout = "2006-01-02 15:04:05-07"
 func formatTime(t time.Time) string { return t.UTC().Format(timeLayout) }
 
 // String returns the form that [parseTarget] accepts.
-func (t target) String() string {
+func (t Target) String() string {
 	switch {
-	case t.point != "":
-		return pointPrefix + t.point
-	case t.position.isSet():
-		return t.position.String()
-	case t.at.IsZero():
+	case t.Point != "":
+		return pointPrefix + t.Point
+	case t.Position.isSet():
+		return t.Position.String()
+	case t.At.IsZero():
 		return latestKeyword
-	case t.at.Nanosecond() != 0:
-		return t.at.UTC().Format("2006-01-02 15:04:05.999999-07")
+	case t.At.Nanosecond() != 0:
+		return t.At.UTC().Format("2006-01-02 15:04:05.999999-07")
 	}
-	return formatTime(t.at)
+	return formatTime(t.At)
 }
 
 const (
@@ -68,9 +75,9 @@ func requestTime(at time.Time) time.Time {
 
 // parseRequest parses the target of an operation, by the majority's clock if this node's is wrong. It refuses a position while a node
 // runs a version that may not know positions.
-func parseRequest(n *node.Node, text string, asked time.Time) (target, error) {
+func parseRequest(n *node.Node, text string, asked time.Time) (Target, error) {
 	t, err := parseTarget(text, n.Clock().Correct(requestTime(asked)), time.Local)
-	if err == nil && t.position.isSet() {
+	if err == nil && t.Position.isSet() {
 		err = node.RequireOneVersion(n.World().Members)
 	}
 	return t, err
@@ -78,23 +85,23 @@ func parseRequest(n *node.Node, text string, asked time.Time) (target, error) {
 
 // parseTarget parses an operator's target. It refuses ambiguous times, including a time without a zone, because the operator's
 // zone may differ from the host's.
-func parseTarget(text string, now time.Time, local *time.Location) (target, error) {
-	refuse := func(format string, args ...any) (target, error) {
-		return target{}, cluster.Errorf(cluster.CodeBadRequest, format, args...)
+func parseTarget(text string, now time.Time, local *time.Location) (Target, error) {
+	refuse := func(format string, args ...any) (Target, error) {
+		return Target{}, cluster.Errorf(cluster.CodeBadRequest, format, args...)
 	}
 	text = strings.TrimSpace(text)
 	if strings.EqualFold(text, latestKeyword) {
-		return target{}, nil
+		return Latest(), nil
 	}
 	if point, ok := strings.CutPrefix(text, pointPrefix); ok {
 		if point == "" || len(point) > maxPointNameLen || strings.ContainsFunc(point, func(r rune) bool { return r < ' ' }) {
 			return refuse("a restore point has a name of 1 to %d bytes, such as point:before-release", maxPointNameLen)
 		}
-		return target{point: point}, nil
+		return Target{Point: point}, nil
 	}
 	if strings.HasPrefix(text, positionPrefix) {
 		position, err := parsePosition(text)
-		return target{position: position}, err
+		return Target{Position: position}, err
 	}
 	if m := agoRE.FindStringSubmatch(text); m != nil {
 		n, _ := strconv.Atoi(m[1])
@@ -102,7 +109,7 @@ func parseTarget(text string, now time.Time, local *time.Location) (target, erro
 		if time.Duration(n) > maxAgo/unit {
 			return refuse("%q is more than 100 years ago: pgha backup shows the restorable period", text)
 		}
-		return target{at: now.Add(-time.Duration(n) * unit).UTC()}, nil
+		return Target{At: now.Add(-time.Duration(n) * unit).UTC()}, nil
 	}
 	m := timeRE.FindStringSubmatch(text)
 	switch {
@@ -120,7 +127,7 @@ func parseTarget(text string, now time.Time, local *time.Location) (target, erro
 	}
 	tz, err := parseZone(m[3], local)
 	if err != nil {
-		return target{}, err
+		return Target{}, err
 	}
 	day, clock := strings.ToLower(m[1]), strings.Replace(m[2], ",", ".", 1)
 	if !dateRE.MatchString(day) {
@@ -152,7 +159,7 @@ func parseTarget(text string, now time.Time, local *time.Location) (target, erro
 		}
 		return refuse("%s is in the future: it is %s by this host's clock", text, formatTime(now))
 	}
-	return target{at: all[0].UTC()}, nil
+	return Target{At: all[0].UTC()}, nil
 }
 
 // zone is a parsed time zone.
@@ -234,20 +241,20 @@ func (m missingWALError) Unwrap() error { return m.error }
 
 // decideBaseBackups returns the backups that reach a target, newest first. A restore point may lie after any of them. pgBackRest
 // does not report missing WAL and PostgreSQL would just end its recovery there, so a gap is refused here.
-func decideBaseBackups(t target, cov coverage) ([]pgbackrest.Backup, error) {
+func decideBaseBackups(t Target, cov coverage) ([]pgbackrest.Backup, error) {
 	if len(cov.backups) == 0 {
 		return nil, errNoBackup()
 	}
 	usable := slices.Clone(cov.backups)
 	slices.Reverse(usable)
-	if !t.at.IsZero() {
-		usable = slices.DeleteFunc(usable, func(b pgbackrest.Backup) bool { return t.at.Before(restorableFrom(b)) })
+	if !t.At.IsZero() {
+		usable = slices.DeleteFunc(usable, func(b pgbackrest.Backup) bool { return t.At.Before(restorableFrom(b)) })
 		if len(usable) == 0 {
 			return nil, cluster.Errorf(cluster.CodeBadRequest, "the oldest time is %s: there is no earlier backup",
 				formatTime(restorableFrom(cov.backups[0])))
 		}
 	}
-	if t.point != "" {
+	if t.Point != "" {
 		return usable, nil
 	}
 	for _, g := range cov.gaps {
@@ -263,12 +270,12 @@ func decideBaseBackups(t target, cov coverage) ([]pgbackrest.Backup, error) {
 func restorableFrom(b pgbackrest.Backup) time.Time { return b.Stop.Add(time.Second) }
 
 // isBlockingGap reports whether missing WAL lies between a backup and a target.
-func isBlockingGap(g pgbackrest.Gap, base pgbackrest.Backup, t target) bool {
+func isBlockingGap(g pgbackrest.Gap, base pgbackrest.Backup, t Target) bool {
 	if segmentBefore(g.Last, base.From) {
 		return false
 	}
 	// The WAL before the gap covers the commits until g.After.
-	return t.at.IsZero() || g.After.IsZero() || !t.at.Before(g.After)
+	return t.At.IsZero() || g.After.IsZero() || !t.At.Before(g.After)
 }
 
 // segmentBefore compares WAL positions, ignoring timelines.
@@ -300,12 +307,12 @@ func gapRefusal(g pgbackrest.Gap, backups []pgbackrest.Backup) error {
 }
 
 // refuseNotReached suggests a reachable target when the WAL ends before t.
-func refuseNotReached(t target, e targetNotReachedError) error {
+func refuseNotReached(t Target, e targetNotReachedError) error {
 	switch {
-	case t.point != "":
+	case t.Point != "":
 		return cluster.Errorf(cluster.CodeBadRequest,
-			"there is no restore point %q in the retained WAL: see pgha backup list for the restorable period", t.point)
-	case t.position.isSet():
+			"there is no restore point %q in the retained WAL: see pgha backup list for the restorable period", t.Point)
+	case t.Position.isSet():
 		return cluster.Errorf(cluster.CodeBadRequest, "the WAL ends before %s; for the newest state: --to latest", t)
 	case e.lastCommit.IsZero():
 		return cluster.Errorf(cluster.CodeBadRequest, "nothing was committed between the backup and %s: for the newest state: --to latest", t)

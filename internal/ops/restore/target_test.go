@@ -107,36 +107,36 @@ func TestDecideBaseBackups(t *testing.T) {
 	atEnd := pgbackrest.Gap{First: wal(1, 50), Last: wal(1, 51), After: at("10:10")}
 	for _, tc := range []struct {
 		name string
-		to   target
+		to   Target
 		coverage
 		want string // labels
 		err  string // expected instead of want
 	}{
 		{name: "no backup", err: "make one with pgha backup now"},
 		{name: "the newest state", coverage: coverage{backups: both}, want: "mon sun"},
-		{name: "a time after the newest backup", to: target{at: at("10:00")}, coverage: coverage{backups: both}, want: "mon sun"},
-		{name: "a time between two", to: target{at: at("09:00")}, coverage: coverage{backups: both}, want: "sun"},
-		{name: "the very end of a backup", to: target{at: at("09:40")}, coverage: coverage{backups: both}, want: "sun"},
-		{name: "late in the second in which a backup ended", to: target{at: at("09:40").Add(999 * time.Millisecond)},
+		{name: "a time after the newest backup", to: Target{At: at("10:00")}, coverage: coverage{backups: both}, want: "mon sun"},
+		{name: "a time between two", to: Target{At: at("09:00")}, coverage: coverage{backups: both}, want: "sun"},
+		{name: "the very end of a backup", to: Target{At: at("09:40")}, coverage: coverage{backups: both}, want: "sun"},
+		{name: "late in the second in which a backup ended", to: Target{At: at("09:40").Add(999 * time.Millisecond)},
 			coverage: coverage{backups: both}, want: "sun"},
-		{name: "the second after it", to: target{at: at("09:40").Add(time.Second)}, coverage: coverage{backups: both}, want: "mon sun"},
-		{name: "before the oldest", to: target{at: at("02:04")}, coverage: coverage{backups: both},
+		{name: "the second after it", to: Target{At: at("09:40").Add(time.Second)}, coverage: coverage{backups: both}, want: "mon sun"},
+		{name: "before the oldest", to: Target{At: at("02:04")}, coverage: coverage{backups: both},
 			err: "the oldest time is 2026-12-21 02:04:01+00: there is no earlier backup"},
-		{name: "a point may be after any", to: target{point: "p"}, coverage: coverage{backups: both}, want: "mon sun"},
-		{name: "a gap after the time", to: target{at: at("09:09")},
+		{name: "a point may be after any", to: Target{Point: "p"}, coverage: coverage{backups: both}, want: "mon sun"},
+		{name: "a gap after the time", to: Target{At: at("09:09")},
 			coverage: coverage{backups: both, gaps: []pgbackrest.Gap{between}}, want: "sun"},
-		{name: "a time in a gap", to: target{at: at("09:10")}, coverage: coverage{backups: both, gaps: []pgbackrest.Gap{between}},
+		{name: "a time in a gap", to: Target{At: at("09:10")}, coverage: coverage{backups: both, gaps: []pgbackrest.Gap{between}},
 			err: "WAL is missing from 2026-12-21 09:10:00+00 to 2026-12-21 09:31:00+00: choose a time before it, or from 2026-12-21 09:40:01+00 on"},
-		{name: "a time behind a gap", to: target{at: at("09:35")},
+		{name: "a time behind a gap", to: Target{At: at("09:35")},
 			coverage: coverage{backups: both, gaps: []pgbackrest.Gap{between}}, err: "WAL is missing from"},
 		{name: "a gap before the backup", coverage: coverage{backups: both, gaps: []pgbackrest.Gap{between}}, want: "mon"},
 		{name: "a gap at the end, for the newest state", coverage: coverage{backups: both, gaps: []pgbackrest.Gap{atEnd}},
 			err: "missing from 2026-12-21 10:10:00+00: choose a time before it"},
-		{name: "a gap at the end, for a time before it", to: target{at: at("10:00")},
+		{name: "a gap at the end, for a time before it", to: Target{At: at("10:00")},
 			coverage: coverage{backups: both, gaps: []pgbackrest.Gap{atEnd}}, want: "mon sun"},
 		{name: "a gap in the only backup", coverage: coverage{backups: both[:1],
 			gaps: []pgbackrest.Gap{{First: wal(1, 10), Last: wal(1, 10)}}}, err: "WAL is missing: make a full backup"},
-		{name: "a gap in the first backup", to: target{at: at("09:00")}, coverage: coverage{backups: both,
+		{name: "a gap in the first backup", to: Target{At: at("09:00")}, coverage: coverage{backups: both,
 			gaps: []pgbackrest.Gap{{First: wal(1, 10), Last: wal(1, 10)}}}, err: "choose a time from 2026-12-21 09:40:01+00 on"},
 	} {
 		got, err := decideBaseBackups(tc.to, tc.coverage)
@@ -171,15 +171,15 @@ func TestCoverageUntil(t *testing.T) {
 
 func TestRefuseNotReached(t *testing.T) {
 	for _, tc := range []struct {
-		to     target
+		to     Target
 		newest time.Time
 		want   string
 	}{
-		{target{at: date(t, "2026-12-21 12:00:00+00")}, date(t, "2026-12-21 10:41:22.5+00"),
+		{Target{At: date(t, "2026-12-21 12:00:00+00")}, date(t, "2026-12-21 10:41:22.5+00"),
 			"the newest time is 2026-12-21 10:41:22+00; for the newest state: --to latest"},
-		{target{at: date(t, "2026-12-21 12:00:00+00")}, date(t, "2026-12-21 10:41:22+00"), "the newest time is 2026-12-21 10:41:21+00"},
-		{target{at: date(t, "2026-12-21 12:00:00+00")}, time.Time{}, "nothing was committed between the backup and 2026-12-21 12:00:00+00"},
-		{target{point: "p"}, date(t, "2026-12-21 10:41:22+00"), `there is no restore point "p"`},
+		{Target{At: date(t, "2026-12-21 12:00:00+00")}, date(t, "2026-12-21 10:41:22+00"), "the newest time is 2026-12-21 10:41:21+00"},
+		{Target{At: date(t, "2026-12-21 12:00:00+00")}, time.Time{}, "nothing was committed between the backup and 2026-12-21 12:00:00+00"},
+		{Target{Point: "p"}, date(t, "2026-12-21 10:41:22+00"), `there is no restore point "p"`},
 	} {
 		if err := refuseNotReached(tc.to, targetNotReachedError{tc.newest}); !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", tc.to, err, tc.want)
@@ -190,7 +190,7 @@ func TestRefuseNotReached(t *testing.T) {
 func TestRelativeTargetUsesRequestTime(t *testing.T) {
 	requested := time.Now().Add(-time.Hour)
 	to, err := parseTarget("10 min ago", requestTime(requested), time.UTC)
-	if err != nil || !to.at.Equal(requested.Add(-10*time.Minute).Truncate(time.Second)) && !to.at.Equal(requested.Add(-10*time.Minute)) {
+	if err != nil || !to.At.Equal(requested.Add(-10*time.Minute).Truncate(time.Second)) && !to.At.Equal(requested.Add(-10*time.Minute)) {
 		t.Errorf("%v, %v", to, err)
 	}
 	if now := requestTime(time.Time{}); time.Since(now) > time.Minute {

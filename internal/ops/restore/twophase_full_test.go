@@ -39,7 +39,7 @@ func TestRestoreKeepsPreparedTransactions(t *testing.T) {
 	execSQL(t, s.live, "CHECKPOINT")
 	must.Succeed(t, switchAndArchiveWAL(t.Context(), s.live))
 
-	plan := s.plan(t, target{})
+	plan := s.plan(t, Latest())
 	plan.engine = lateStateFiles{plan.engine, s}
 	got, err := s.workspace().restoreScratch(t.Context(), plan, true, progressHooks{})
 	must.Succeed(t, err)

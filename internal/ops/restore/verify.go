@@ -68,23 +68,23 @@ type recoveryEnd struct {
 // WAL record, and at the first restore point of a name.
 func decideReached(plan recoveryPlan, c candidate, end recoveryEnd) (warning string, err error) {
 	switch to := plan.to; {
-	case to.point != "":
+	case to.Point != "":
 		if !end.point.IsZero() && end.point.Before(plan.pointTime.Add(-time.Second)) {
 			return "", cluster.Errorf(cluster.CodeConflict, "another restore point %q was created at %s: repeat with --to %q",
-				to.point, formatTime(end.point), target{at: plan.pointTime})
+				to.Point, formatTime(end.point), Target{At: plan.pointTime})
 		}
-	case to.position.isSet(): // PostgreSQL fails unless it gets there
-	case to.at.IsZero():
+	case to.Position.isSet(): // PostgreSQL fails unless it gets there
+	case to.At.IsZero():
 		if end.position < c.walEnd {
 			refusal := cluster.Errorf(cluster.CodeConflict,
 				"the replay ended before the end of the WAL%s: later WAL is damaged or missing. Choose an earlier time", formatLastCommit(end.lastCommit))
 			return "", earlyEndError{refusal, end.position}
 		}
-	case !end.lastCommit.IsZero() && to.at.Sub(end.lastCommit) > check.MaxHeartbeatAge:
+	case !end.lastCommit.IsZero() && to.At.Sub(end.lastCommit) > check.MaxHeartbeatAge:
 		warning = fmt.Sprintf("the repository has no commit between %s and %s: the cluster was down, its clock was stepped, or those commits were lost",
 			formatTime(end.lastCommit), to)
 	}
-	return joinWarnings(warning, c.damageWarning(cmp.Or(end.lastCommit, plan.to.at))), nil
+	return joinWarnings(warning, c.damageWarning(cmp.Or(end.lastCommit, plan.to.At))), nil
 }
 
 // newTimeline returns the timeline that the recovery has begun, and the WAL position where it begins.
