@@ -113,17 +113,17 @@ func (d *Daemon) backupDeps() backup.Deps {
 // restoreDeps returns the dependencies of restores and point-in-time recovery.
 func (d *Daemon) restoreDeps() restore.Deps {
 	return restore.Deps{
-		Engine: func() restore.Engine {
+		Repository: func() restore.Repository {
 			if _, err := os.Stat(d.Paths.BackupConf()); err != nil {
 				return nil // backups are off
 			}
 			return d.backups.LocalFirstReader(pgbackrest.Runner{Config: d.Paths.BackupConf(), Command: d.programs.DatabaseCommand})
 		},
-		FormerEngines: func() (engines []restore.Engine) {
+		FormerRepositories: func() (all []restore.Repository) {
 			for _, repository := range d.backups.FormerRepositories() {
-				engines = append(engines, repository)
+				all = append(all, repository)
 			}
-			return engines
+			return all
 		},
 		LocalPostgres: d.programs, Holds: &d.holds, OwnRepository: d.backups.OwnRepository,
 	}

@@ -21,13 +21,14 @@ func TestCheckCleanupIsRetried(t *testing.T) {
 	file := config.File{Name: "n1"}
 	file.Postgres.DataDir = filepath.Join(dir, "data")
 	n := node.New(config.Paths{Run: filepath.Join(dir, "run")}, file, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
-	r := New(n, Deps{LocalPostgres: &fakePostgres{}})
-	r.currentJob = ""
-	leftover := r.workspace(checkName).Dir
+	jobs := NewJobs(n)
+	jobs.Open()
+	r := NewChecker(n, jobs, NewDisk(n, &fakePostgres{}, jobs), nil)
+	leftover := r.disk.workspace(checkName).Dir
 	must.Succeed(t, os.MkdirAll(leftover, 0o700))
 	n.Problem(api.CodeScratchServers, errors.New("busy"))
 	r.cleanUpCheck(t.Context())
-	if _, err := os.Stat(leftover); !errors.Is(err, fs.ErrNotExist) || len(n.Problems()) > 0 || r.currentJob != "" {
-		t.Errorf("%v, %v; %q", err, n.Problems(), r.currentJob)
+	if _, err := os.Stat(leftover); !errors.Is(err, fs.ErrNotExist) || len(n.Problems()) > 0 || jobs.blockingJob() != "" {
+		t.Errorf("%v, %v; %q", err, n.Problems(), jobs.blockingJob())
 	}
 }

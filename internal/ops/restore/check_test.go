@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/must"
 )
 
@@ -18,10 +19,10 @@ func TestCheckDetectsStaleAndCorruptData(t *testing.T) {
 	ctx := t.Context()
 	execSQL(t, s.live, "CREATE TABLE orders AS SELECT generate_series(1, 10000) AS id")
 	execSQL(t, s.live, "CREATE INDEX orders_id ON orders (id)")
-	must.Succeed(t, s.engine.Backup(ctx, 1, true, nil))
+	must.Succeed(t, s.repository.Backup(ctx, 1, true, nil))
 	must.Succeed(t, switchAndArchiveWAL(ctx, s.live)) // after the backup: the heartbeat comes with the WAL
-	p := s.workspace()
-	restored, err := p.restoreScratch(ctx, s.plan(t, Latest()), false, progressHooks{})
+	p := workspaceOfC(s)
+	restored, err := p.restoreScratch(ctx, planOfC(t, s, Latest()), false, progressHooks{})
 	must.Succeed(t, err)
 	defer func() { must.Succeed(t, restored.destroy(t.Context())) }()
 
@@ -33,7 +34,7 @@ func TestCheckDetectsStaleAndCorruptData(t *testing.T) {
 	}
 	check := func(started time.Time) api.RestoreCheck {
 		t.Helper()
-		c, err := restored.checkIntegrity(ctx, api.RestoreCheck{Started: started}, time.Time{})
+		c, err := checkIntegrity(ctx, restored.scratchServer, api.RestoreCheck{Started: started}, time.Time{})
 		must.Succeed(t, err)
 		restart() // the check stops the server
 		return c
@@ -65,4 +66,19 @@ func TestCheckDetectsStaleAndCorruptData(t *testing.T) {
 	if c := check(time.Now()); !strings.Contains(c.Problem, "is damaged") || !strings.Contains(c.Problem, "orders_id") {
 		t.Errorf("one with a damaged index: %+v", c)
 	}
+}
+
+// workspaceOf returns a workspace next to the fixture's live data.
+func workspaceOfC(f *fixture) Workspace {
+	return Workspace{
+		Dir: filepath.Join(f.dir, "live.beside"), RunDir: filepath.Join(f.dir, "run"), BinDir: f.bin,
+		UID: int(f.user.Uid), GID: int(f.user.Gid), Command: f.command,
+	}
+}
+
+func planOfC(t *testing.T, f *fixture, to Target) recoveryPlan {
+	t.Helper()
+	plan, err := selector{segmentSize: pgbackrest.DefaultSegmentSize}.plan(t.Context(), f.repository, to)
+	must.Succeed(t, err)
+	return plan
 }

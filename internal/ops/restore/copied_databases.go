@@ -54,8 +54,8 @@ func (r *recovery) findMiscopied(ctx context.Context, s *scratchServer, plan rec
 	}
 	scratch := plan.openWAL(c, r.dataDir()).path()
 	wrong, err := pgbackrest.FindWrongCopies(ctx, c.Backup, plan.segmentSize, scratch, func(name string) error {
-		err := plan.engine.GetFor(ctx, r.dataDir(), c.Repo, name, scratch)
-		if err != nil && plan.engine.GetFor(ctx, r.dataDir(), pgbackrest.AnyRepo, name, scratch) == nil {
+		err := plan.repository.GetFor(ctx, r.dataDir(), c.Repo, name, scratch)
+		if err != nil && plan.repository.GetFor(ctx, r.dataDir(), pgbackrest.AnyRepo, name, scratch) == nil {
 			return nil
 		}
 		return err

@@ -1,12 +1,31 @@
 package restore
 
 import (
+	"context"
 	"math/bits"
 
 	"pgha/internal/base/pgdata"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgtool"
 )
+
+// readControl reads pg_control of this node's data directory. A damaged file must not block the restore that replaces it.
+// The result is zero if neither that file nor WAL is left.
+func (d *Disk) readControl(ctx context.Context) (pgtool.Control, error) {
+	dir := d.n.Config.Postgres.DataDir
+	control, err := d.workspace(besideName).tools().ReadControl(ctx, dir)
+	if err == nil || ctx.Err() != nil {
+		return control, err
+	}
+	if inferred := inferControl(dir); inferred.Timeline != 0 {
+		d.n.Log.Debug("pg_control is unreadable, so the restore takes the timeline from the WAL", "err", err)
+		return inferred, nil
+	}
+	if !d.hasDatabase() {
+		return pgtool.Control{}, nil
+	}
+	return control, err
+}
 
 // inferControl derives from the WAL files what a restore needs of a damaged pg_control. The result shows no clean shutdown, so
 // no check assumes that the last commits are archived.

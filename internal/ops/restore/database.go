@@ -65,13 +65,13 @@ func planDatabase(ctx context.Context, n *node.Node, req api.RecreateRequest) (a
 	}, nil
 }
 
-func (m *Manager) restoreDatabase(ctx context.Context, n *node.Node, r *ops.Run, req api.RecreateRequest,
+func restoreDatabase(ctx context.Context, n *node.Node, r *ops.Run, req api.RecreateRequest,
 ) (api.RecreateRequest, error) {
 	if err := checkDatabase(ctx, n, req); err != nil {
 		return req, err
 	}
 	name := api.Printable(req.Database)
-	err := m.withCopy(ctx, n, r, req.BesideRequest, func(member cluster.Member, to string) error {
+	err := withCopy(ctx, n, r, req.BesideRequest, func(member cluster.Member, to string) error {
 		req.To = to
 		r.Report("%s: loading database %s into the primary", member.Name, name)
 		r.IfAborted("if pgha db list shows %s, it may be incomplete and refuse clients: drop it, and repeat the command", name)
@@ -92,54 +92,54 @@ func (m *Manager) restoreDatabase(ctx context.Context, n *node.Node, r *ops.Run,
 	return req, nil
 }
 
-func (m *Manager) loadDatabase(ctx context.Context, req api.RecreateRequest) ([]string, error) {
-	ctx, release, err := m.beginJob(ctx, "the restore of a database")
+func (l *Loader) loadDatabase(ctx context.Context, req api.RecreateRequest) ([]string, error) {
+	ctx, release, err := l.jobs.beginJob(ctx, "the restore of a database")
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	s, err := m.sideAt(req.To)
+	s, err := l.keeper.sideAt(req.To)
 	if err != nil {
 		return nil, err
 	}
 	// All steps use one node, so that a failover in between fails the restore.
-	primary, err := m.n.Primary(ctx)
+	primary, err := l.n.Primary(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer stall.Watch(ctx, loadProbe(connectToPrimary(m.n), loadProbeInterval))()
+	defer stall.Watch(ctx, loadProbe(connectToPrimary(l.n), loadProbeInterval))()
 	notes, err := sqladmin.Recreation{
 		Name: req.Database, Copy: s.connect,
 		Live: func(ctx context.Context, database string) (*pgx.Conn, error) {
-			return m.n.ConnectPostgres(ctx, primary, database)
+			return l.n.ConnectPostgres(ctx, primary, database)
 		},
 		Transfer: func(ctx context.Context, create bool, args ...string) error {
 			// A prepared transaction in the copy never releases its locks.
 			dump := s.Command(ctx, filepath.Join(s.BinDir, "pg_dump"),
 				slices.Concat([]string{"--format=custom", "--compress=0", "--lock-wait-timeout=60s"}, args)...)
 			dump.Env = append(dump.Env, "PGHOST="+s.info.SocketDir, fmt.Sprint("PGPORT=", scratchPort), "PGUSER=postgres",
-				"PGDATABASE="+req.Database, "PGOPTIONS="+pgsession.SuperuserOptions(m.n.Config.PGMajor()))
+				"PGDATABASE="+req.Database, "PGOPTIONS="+pgsession.SuperuserOptions(l.n.Config.PGMajor()))
 			if create {
-				return pipeDump(dump, m.pgRestore(ctx, primary, "postgres", "--create"))
+				return pipeDump(dump, l.pgRestore(ctx, primary, "postgres", "--create"))
 			}
-			return pipeDump(dump, m.pgRestore(ctx, primary, req.Database))
+			return pipeDump(dump, l.pgRestore(ctx, primary, req.Database))
 		},
 	}.Run(s.claim.Bind(ctx))
 	return notes, s.claim.Explain(asConflict(err))
 }
 
 // pgRestore prepares a pg_restore into a member. It runs as root, who alone can read the operator's certificate.
-func (m *Manager) pgRestore(ctx context.Context, to cluster.Member, database string, args ...string) *exec.Cmd {
-	cert := config.AdminBundlePath(m.n.Paths)
-	mode, caFile := m.n.PKI.PostgresVerification()
+func (l *Loader) pgRestore(ctx context.Context, to cluster.Member, database string, args ...string) *exec.Cmd {
+	cert := config.AdminBundlePath(l.n.Paths)
+	mode, caFile := l.n.PKI.PostgresVerification()
 	env := []string{
 		"PGHOST=" + to.Addr.String(), fmt.Sprint("PGPORT=", to.Ports.Postgres), "PGDATABASE=" + database, "PGCONNECT_TIMEOUT=30",
 		"PGSSLMODE=" + mode, "PGSSLROOTCERT=" + caFile, "PGSSLCERT=" + cert, "PGSSLKEY=" + cert,
 		"PGAPPNAME=" + tablerestore.ApplicationName,
 		// The commit that admits the clients waits for the replica.
-		"PGOPTIONS=" + pgsession.SuperuserOptions(m.n.Config.PGMajor()) + " -c synchronous_commit=local",
+		"PGOPTIONS=" + pgsession.SuperuserOptions(l.n.Config.PGMajor()) + " -c synchronous_commit=local",
 	}
-	return run.Isolated(ctx, nil, env, filepath.Join(m.n.Config.Postgres.BinDir, "pg_restore"),
+	return run.Isolated(ctx, nil, env, filepath.Join(l.n.Config.Postgres.BinDir, "pg_restore"),
 		append(args, "--exit-on-error", "--dbname=user=postgres keepalives_idle=30 keepalives_interval=10")...)
 }
 
@@ -161,4 +161,13 @@ func pipeDump(dump, load *exec.Cmd) error {
 		return fmt.Errorf("load the database with pg_dump and pg_restore: %w", err)
 	}
 	return nil
+}
+
+func databaseArguments(req api.RecreateRequest) (api.BesideRequest, ops.CommandLine) {
+	return req.BesideRequest, ops.CommandLine("").Option("dropped-database", req.Database)
+}
+
+// DatabaseOperation returns pgha restore --dropped-database.
+func DatabaseOperation() ops.Spec {
+	return implementCopy(api.OpRestoreDatabase, ops.DataNode|ops.Commit, databaseArguments, planDatabase, restoreDatabase)
 }

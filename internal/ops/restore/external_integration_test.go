@@ -28,7 +28,7 @@ type asideServer struct {
 func newAsideServer(t *testing.T) asideServer {
 	t.Helper()
 	f := newFixture(t)
-	s := asideServer{&scratchServer{Workspace: f.workspace()}, f}
+	s := asideServer{&scratchServer{Workspace: workspaceOfE(f)}, f}
 	s.RunDir, s.existingData = f.mkdir(t, "aside-run"), f.mkdir(t, "data.aside-1")
 	f.mkdir(t, "aside-run/socket")
 	f.run(t, "initdb", "-D", s.dataDir(), "--no-sync", "-U", "postgres", "-A", "trust")

@@ -2,7 +2,6 @@ package restore
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,9 +10,6 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
-	"pgha/internal/model/cluster"
-	"pgha/internal/ops/integrity"
-	"pgha/internal/ops/restore/external"
 	"pgha/internal/pg/patroni"
 )
 
@@ -29,52 +25,6 @@ func (s *scratchServer) reconcileExternal(ctx context.Context) ([]string, error)
 	}
 	return append(saved, notes...), nil
 }
-
-// captureExternalState describes an in-place restore or its undo. Call it before the present data is moved or overwritten.
-func (m *Manager) captureExternalState(op operation) external.State {
-	state := external.State{Rewound: op.rewinds(), Slots: external.SlotsOnDisk(m.n.Config.Postgres.DataDir)}
-	// The present data may be damaged, so Patroni's list counts too. But an undo must keep
-	// the slots in the former data, which that list still has shortly after the restore.
-	if !op.Undo || op.FromRepo {
-		state.Slots = append(state.Slots, external.DeclaredSlots(m.n.World().View.Config)...)
-	}
-	return state
-}
-
-// rewinds reports whether the result can lack commits of the present data.
-func (op operation) rewinds() bool { return op.Undo || !op.Target.IsLatest() }
-
-// UseSavedState loads the earlier restores and the logical slots from the cluster's saved etcd keys. Call it before
-// [FreshHost.FindSource].
-func (h *FreshHost) UseSavedState(ctx context.Context, keys *cluster.Reader, clusterName string) {
-	var restores restoreState
-	_, _, _ = keys.Value(ctx, KeyState, &restores) // without them, the archive alone decides the timeline
-	h.forks = restores.Forks
-	_, _, _ = keys.Value(ctx, integrity.KeyEvidence, &h.evidence) // the archive of an earlier major version lacks later evidence
-	var config map[string]any
-	if text, err := keys.Bytes(ctx, patroni.Prefix(clusterName)+patroni.KeyConfig); err == nil {
-		_ = json.Unmarshal(text, &config) // without names, the plan warns of slots in general
-	}
-	h.external.Slots = external.DeclaredSlots(config)
-}
-
-// inPlaceLosses returns the plan lines for the state that an in-place restore or an undo does not bring back.
-func (m *Manager) inPlaceLosses(ctx context.Context, pre preflight) []string {
-	if pre.step != stepBegin {
-		return nil
-	}
-	return pre.next.losses(external.PrimaryInventory(ctx, m.n, pre.leader), unloggedExportDir(m.asidePath(pre.next)))
-}
-
-func (op operation) losses(inv external.Inventory, exportDir string) []string {
-	if op.Undo && !op.FromRepo {
-		return inv.UndoLosses(op.Node, exportDir)
-	}
-	return inv.InPlaceLosses(op.rewinds())
-}
-
-// Losses returns the plan lines for the state that is not restored. Call [FreshHost.UseSavedState] first.
-func (h FreshHost) Losses() []string { return external.FreshHostLosses(h.Clone, h.external.Slots) }
 
 // disableStagingJobs removes the job libraries from each level of a staging copy's configuration, so that resetting one
 // level does not enable them again. It appends an override, because included files can be outside the data directory.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"path/filepath"
 	"slices"
 	"time"
@@ -23,6 +22,24 @@ import (
 	"pgha/internal/pg/postgres/drops"
 )
 
+// Finder searches the archived WAL on this node.
+type Finder struct {
+	n       *node.Node
+	jobs    *Jobs
+	disk    *Disk
+	planner *Planner
+}
+
+// NewFinder returns a node's Finder.
+func NewFinder(n *node.Node, jobs *Jobs, disk *Disk, planner *Planner) *Finder {
+	return &Finder{n: n, jobs: jobs, disk: disk, planner: planner}
+}
+
+// Operation returns the operation that finds dropped and truncated tables.
+func (f *Finder) Operation() ops.Spec {
+	return ops.Implement(api.OpRestoreFind, ops.DataNode|ops.Query, planFind, f.findDrops)
+}
+
 func searchStart(n *node.Node, req api.DropsRequest) (time.Time, error) {
 	t, err := parseTarget(req.Since, n.Clock().Correct(time.Now()), time.Local)
 	if err == nil && t.At.IsZero() {
@@ -37,12 +54,12 @@ func planFind(_ context.Context, n *node.Node, req api.DropsRequest) (api.Plan, 
 		Steps: []string{"The WAL archived since " + formatTime(since) + " is read."}}, err
 }
 
-func (m *Manager) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req api.DropsRequest) (out api.Drops, err error) {
+func (f *Finder) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req api.DropsRequest) (out api.Drops, err error) {
 	out.Since, err = searchStart(n, req)
 	if err != nil {
 		return out, err
 	}
-	current, err := m.engine()
+	current, err := f.planner.repository()
 	if err != nil {
 		return out, err
 	}
@@ -51,33 +68,33 @@ func (m *Manager) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req
 		return out, err
 	}
 	const job = "the search for dropped tables"
-	ctx, release, err := m.beginJob(ctx, job)
+	ctx, release, err := f.jobs.beginJob(ctx, job)
 	if err != nil {
 		return out, err
 	}
 	defer release()
-	ctx, claim, err := m.claimBackups(ctx, job, true)
+	ctx, claim, err := claimBackups(ctx, f.n, job, true)
 	if err != nil {
 		return out, err
 	}
 	defer claim.Release()
 	s := &dropSearch{run: run, major: n.Config.PGMajor(), scanner: drops.NewScanner(n.Config.PGMajor(), out.Since, req.Name)}
-	s.recorder = m.recordEvidence
+	s.recorder = f.planner.recordEvidence
 	if err := s.readPrimary(ctx, n, primary); err != nil {
 		return out, err
 	}
-	if err := m.admitScratch(int64(s.segmentSize), diskuse.Low); err != nil { // one WAL file at a time
+	if err := f.disk.admitScratch(int64(s.segmentSize), diskuse.Low); err != nil { // one WAL file at a time
 		return out, err
 	}
 	archiveCurrentWAL(ctx, n, primary.Name, run)
 	// The scanner knows all names only after a checkpoint.
-	files, err := s.list(ctx, append([]Engine{current}, m.formerEngines()...), out.Since.Add(-2*s.checkpointInterval))
+	files, err := s.list(ctx, append([]Repository{current}, f.planner.formerRepositories()...), out.Since.Add(-2*s.checkpointInterval))
 	if err == nil {
 		// The restore check's directory is unused now, and a daemon removes it at startup.
-		err = s.scan(ctx, m.workspace(checkName), files)
+		err = s.scan(ctx, f.disk.workspace(checkName), files)
 	}
 	out.Drops = s.scanner.Drops()
-	if len(out.Drops) > 0 && s.scanner.HasWrongTimes(m.now(), locate.MaxDisorder) {
+	if len(out.Drops) > 0 && s.scanner.HasWrongTimes(correctedNow(f.n), locate.MaxDisorder) {
 		run.Report("the primary's clock was wrong or was stepped in that period: restore to the positions, not to the times")
 		timeline := files[slices.Max(slices.Collect(maps.Keys(files)))].Timeline
 		for i, lsn := range s.scanner.Positions() {
@@ -120,36 +137,10 @@ func (s *dropSearch) readPrimary(ctx context.Context, n *node.Node, primary clus
 	return nil
 }
 
-// archivedFiles are WAL files by their position, counted in files.
-type archivedFiles map[uint64]archivedFile
-
-type archivedFile struct {
-	pgbackrest.Segment
-	repo   int
-	engine Engine
-}
-
-// add adds a repository's files that belong to the history of a timeline, from the first one that was archived since a time.
-// A slow clock may have dated later files before that time.
-func (files archivedFiles) add(e Engine, repo int, a pgbackrest.Archive, timeline uint32, size uint64, since time.Time) {
-	path, first := a.PathTo(timeline), uint64(math.MaxUint64)
-	for segment, stored := range a.Segments {
-		if position := segmentNumber(segment, size); !stored.Before(since) && position < path[segment.Timeline]/size {
-			first = min(first, position)
-		}
-	}
-	for segment := range a.Segments {
-		position := segmentNumber(segment, size)
-		if position >= first && position < path[segment.Timeline]/size && segment.Timeline > files[position].Timeline {
-			files[position] = archivedFile{segment, repo, e}
-		}
-	}
-}
-
 // list reads the repositories, the newest first, until one goes back far enough.
-func (s *dropSearch) list(ctx context.Context, engines []Engine, since time.Time) (files archivedFiles, err error) {
+func (s *dropSearch) list(ctx context.Context, repositories []Repository, since time.Time) (files archivedFiles, err error) {
 	files = archivedFiles{}
-	for _, e := range engines {
+	for _, e := range repositories {
 		info, problem := e.Info(ctx)
 		err = cmp.Or(err, problem)
 		usable, _ := splitByMajor(info.Backups, s.major)
@@ -197,7 +188,7 @@ func (s *dropSearch) scan(ctx context.Context, p Workspace, files archivedFiles)
 		if i > 0 && position != positions[i-1]+1 {
 			s.run.Report("WAL is missing before %s: the list may be incomplete", f)
 		}
-		if err := f.engine.Get(ctx, f.repo, f.String(), path); err != nil {
+		if err := f.repository.Get(ctx, f.repo, f.String(), path); err != nil {
 			s.record(ctx, pgbackrest.EvidenceIn(err)...)
 			if unreadable++; unreadable > maxUnreadableWAL || ctx.Err() != nil {
 				return err

@@ -22,13 +22,16 @@ import (
 	"pgha/tests/kit/must"
 )
 
+// fixturePort only names the socket; there is no TCP listener.
+const fixturePort = 5432
+
 // fixture is a running PostgreSQL that archives into a directory.
 type fixture struct {
-	dir, bin string
-	user     *syscall.Credential
-	engine   pgbackrest.Runner
-	live     *pgx.Conn
-	env      []string // additional variables of commands
+	dir, bin   string
+	user       *syscall.Credential
+	repository pgbackrest.Runner
+	live       *pgx.Conn
+	env        []string // additional variables of commands
 }
 
 // command returns a command that runs as the PostgreSQL user.
@@ -56,33 +59,11 @@ func (f *fixture) mkdir(t *testing.T, name string) string {
 // backUp takes a full backup and waits until the current time is restorable from it.
 func (f *fixture) backUp(t *testing.T) {
 	t.Helper()
-	must.Succeed(t, f.engine.Backup(t.Context(), 1, true, nil))
-	info, err := f.engine.Info(t.Context())
+	must.Succeed(t, f.repository.Backup(t.Context(), 1, true, nil))
+	info, err := f.repository.Info(t.Context())
 	must.Succeed(t, err)
-	for time.Now().Before(restorableFrom(info.Backups[0])) {
+	for time.Now().Before(info.Backups[0].Stop.Add(time.Second)) {
 		time.Sleep(10 * time.Millisecond)
-	}
-}
-
-// plan chooses the backups for a target.
-func (f *fixture) plan(t *testing.T, to Target) recoveryPlan {
-	t.Helper()
-	plan, err := selector{segmentSize: pgbackrest.DefaultSegmentSize}.plan(t.Context(), f.engine, to)
-	must.Succeed(t, err)
-	plan.recorder = f.freshHost().newRecorder(t.Errorf)
-	return plan
-}
-
-func (f *fixture) freshHost() FreshHost {
-	p := f.workspace()
-	p.Dir = filepath.Join(f.dir, "postgres", "15")
-	return FreshHost{Workspace: p, Engine: f.engine, SegmentSize: pgbackrest.DefaultSegmentSize}
-}
-
-func (f *fixture) workspace() Workspace {
-	return Workspace{
-		Dir: filepath.Join(f.dir, "live.beside"), RunDir: filepath.Join(f.dir, "run"), BinDir: f.bin,
-		UID: int(f.user.Uid), GID: int(f.user.Gid), Command: f.command,
 	}
 }
 
@@ -109,12 +90,12 @@ func newFixtureWith(t *testing.T, env []string, moreSettings string) *fixture {
 	text, err := pgbackrest.Config{
 		Repos: []pgbackrest.Repo{{Number: 1, Store: pgbackrest.Store{Kind: pgbackrest.Directory, Path: filepath.Join(dir, "store")},
 			ID: "shop", RetentionDays: 1}},
-		DataDir: data, SocketDir: socket, Port: scratchPort, LockDir: filepath.Join(dir, "lock"), Processes: 2,
+		DataDir: data, SocketDir: socket, Port: fixturePort, LockDir: filepath.Join(dir, "lock"), Processes: 2,
 	}.Render()
 	must.Succeed(t, err)
 	conf := filepath.Join(dir, "pgbackrest.conf")
 	must.Succeed(t, os.WriteFile(conf, []byte(text), 0o644))
-	s.engine = pgbackrest.Runner{Config: conf, User: s.user}
+	s.repository = pgbackrest.Runner{Config: conf, User: s.user}
 
 	s.run(t, "initdb", "-D", data, "--no-sync", "--data-checksums", "-U", "postgres", "-A", "trust")
 	// These settings must not break a copy: other paths, a missing synchronous standby, and more connections than the default.
@@ -127,13 +108,13 @@ func newFixtureWith(t *testing.T, env []string, moreSettings string) *fixture {
 	s.run(t, "pg_ctl", "start", "-D", data, "-s", "-w", "-t", "120", "-l", filepath.Join(dir, "live.log"))
 	s.env = nil
 	t.Cleanup(func() { s.run(t, "pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
-	c, err := postgres.SuperuserConfig(socket, scratchPort)
+	c, err := postgres.SuperuserConfig(socket, fixturePort)
 	must.Succeed(t, err)
 	c.RuntimeParams["synchronous_commit"] = "local" // there is no standby
 	s.live, err = pgx.ConnectConfig(t.Context(), c)
 	must.Succeed(t, err)
 	t.Cleanup(func() { must.Succeed(t, s.live.Close(context.Background())) })
-	must.Succeed(t, s.engine.CreateStanza(t.Context()))
+	must.Succeed(t, s.repository.CreateStanza(t.Context()))
 	return s
 }
 
@@ -153,4 +134,26 @@ func execSQL(t *testing.T, conn *pgx.Conn, sql string) {
 			t.Fatalf("%s: %v", sql, err)
 		}
 	}
+}
+
+// startLive runs the live server on the current data directory, with that directory's settings, until stop is called.
+func (f *fixture) startLive(t *testing.T) (conn *pgx.Conn, stop func()) {
+	t.Helper()
+	data := filepath.Join(f.dir, "live")
+	f.run(t, "pg_ctl", "start", "-D", data, "-s", "-w", "-t", "120", "-l", filepath.Join(f.dir, "again.log"))
+	c, err := postgres.SuperuserConfig(filepath.Join(f.dir, "socket"), fixturePort)
+	must.Succeed(t, err)
+	c.RuntimeParams["synchronous_commit"] = "local" // there is no standby
+	conn, err = pgx.ConnectConfig(t.Context(), c)
+	must.Succeed(t, err)
+	return conn, func() {
+		must.Succeed(t, conn.Close(context.Background()))
+		f.run(t, "pg_ctl", "stop", "-D", data, "-s", "-w", "-m", "fast")
+	}
+}
+
+func (f *fixture) now(t *testing.T) (to Target) {
+	t.Helper()
+	must.Succeed(t, f.live.QueryRow(t.Context(), "SELECT clock_timestamp()").Scan(&to.At))
+	return to
 }

@@ -10,24 +10,22 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/ops"
 	"pgha/internal/ops/restore/external"
+	"pgha/internal/pg/pgtool"
 )
 
-// ForkData stops PostgreSQL, replays the node's data to the end of a timeline, and leaves it shut down on a new one. Unlike crash
-// recovery, it adds nothing to the old timeline, which the archive may continue differently. It can be repeated. The caller must hold
-// Patroni.
-func (m *Manager) ForkData(ctx context.Context, f ops.Fork, report func(format string, args ...any)) error {
-	if err := m.deps.StopDatabase(ctx); err != nil {
-		return err
-	}
-	r := FreshHost{Workspace: m.workspace("fork")}.newRecovery(report)
-	r.layout, r.retries = nil, 0
-	r.existingData, r.highestTimeline = filepath.Clean(m.n.Config.Postgres.DataDir), f.Above
-	r.external = external.State{Rewound: f.Rewound, Staging: f.Detached}
+// Fork replays existing data to the end of a timeline, and leaves it shut down on a new one. Unlike crash recovery, it adds nothing
+// to the old timeline, which the archive may continue differently. It can be repeated. readControl reads the data's pg_control.
+func (w Workspace) Fork(ctx context.Context, f ops.Fork, readControl func(context.Context) (pgtool.Control, error),
+	report func(format string, args ...any),
+) error {
+	w.highestTimeline = f.Above
+	w.external = external.State{Rewound: f.Rewound, Staging: f.Detached}
+	r := recovery{Workspace: w, durable: true, hooks: reportingHooks(report)}
 	if err := r.killProcesses(ctx); err != nil {
 		return err
 	}
 	overrides := map[string]string{"restore_command": cmp.Or(f.RestoreCommand, "false"), "recovery_target_timeline": fmt.Sprint(f.Follow)}
-	if control, err := m.readControl(ctx); err == nil && control.Timeline == f.Follow {
+	if control, err := readControl(ctx); err == nil && control.Timeline == f.Follow {
 		overrides["recovery_target_timeline"] = "current" // needs no history file
 	}
 	if err := r.requestArchiveRecovery(); err != nil {

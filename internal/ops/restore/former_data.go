@@ -16,6 +16,7 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/schedule"
 	"pgha/internal/model/clocks"
+	"pgha/internal/node"
 	"pgha/internal/node/datasafety"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgtool"
@@ -25,6 +26,8 @@ import (
 
 const (
 	formerDataTTL = 7 * 24 * time.Hour
+	// expiryInterval is the time between two looks at the age of the former data and at the free space.
+	expiryInterval = 10 * time.Second
 	// minFreeBytes and maxUsedPercent cause early deletion of former data when a disk passes both. Backups on the same disk are
 	// deleted only later.
 	minFreeBytes   = 12 << 30
@@ -104,52 +107,59 @@ func (state restoreState) undoStatus() *api.Undo {
 	return nil
 }
 
+// formerDataCleaner deletes the data that restores have moved aside on this node.
+type formerDataCleaner struct {
+	n     *node.Node
+	state *Store
+	jobs  *Jobs
+}
+
 // formerDataJob deletes this node's former data when it expires.
-func (m *Manager) formerDataJob() schedule.Job {
+func (f *formerDataCleaner) formerDataJob() schedule.Job {
 	var watch formerDataWatch
 	return schedule.Job{
-		Name: "remove what restores have moved aside", Long: true, Every: schedulerInterval, WaitFirst: true,
+		Name: "remove what restores have moved aside", Long: true, Every: expiryInterval, WaitFirst: true,
 		While: func() bool {
-			state := m.state.Cached()
-			return state != nil && len(state.formerDataOn(m.n.Config.Name)) > 0
+			state := f.state.Cached()
+			return state != nil && len(state.formerDataOn(f.n.Config.Name)) > 0
 		},
 		Run: func(ctx context.Context) error {
-			m.n.ProblemContext(ctx, api.CodeFormerData, m.expireFormerData(ctx, &watch))
+			f.n.ProblemContext(ctx, api.CodeFormerData, f.expireFormerData(ctx, &watch))
 			return nil
 		},
-		Stop: func() { m.n.Problem(api.CodeFormerData, nil) },
+		Stop: func() { f.n.Problem(api.CodeFormerData, nil) },
 	}
 }
 
-func (m *Manager) expireFormerData(ctx context.Context, watch *formerDataWatch) error {
-	parent := filepath.Dir(filepath.Clean(m.n.Config.Postgres.DataDir))
+func (f *formerDataCleaner) expireFormerData(ctx context.Context, watch *formerDataWatch) error {
+	parent := filepath.Dir(filepath.Clean(f.n.Config.Postgres.DataDir))
 	// Neither one query nor a scratch copy may cost the undo.
-	scratch := m.n.ScratchOn(parent)
-	space := diskuse.MeasureLasting(parent, m.n.Config.Postgres.DataDir)
+	scratch := f.n.ScratchOn(parent)
+	space := diskuse.MeasureLasting(parent, f.n.Config.Postgres.DataDir)
 	for _, c := range scratch {
 		if c.Reads {
 			space.Free += uint64(c.Bytes)
 		}
 	}
 	due := func(state restoreState) (name, reason string) {
-		live, err := patroni.InspectDataDir(m.n.Config.Postgres.DataDir)
-		all := state.formerDataOn(m.n.Config.Name)
+		live, err := patroni.InspectDataDir(f.n.Config.Postgres.DataDir)
+		all := state.formerDataOn(f.n.Config.Name)
 		if len(all) == 0 {
 			return "", ""
 		}
-		age := watch.age(all[0], m.n.Clock(), time.Now())
+		age := watch.age(all[0], f.n.Clock(), time.Now())
 		isIntact := err == nil && live.State == patroni.DataDirValid && live.Lacks == ""
 		return decideFormerExpiry(state.Current, all, isIntact, space.Free, space.Total, all[0].at.Add(age))
 	}
-	if name, _ := due(*m.state.Cached()); name == "" {
+	if name, _ := due(*f.state.Cached()); name == "" {
 		return nil
 	}
-	ctx, release, err := m.beginIdleJob(ctx, "the deletion of the data from before a restore")
+	ctx, release, err := f.jobs.beginIdleJob(ctx, "the deletion of the data from before a restore")
 	if err != nil {
 		return nil // retried later
 	}
 	defer release()
-	state, rev, err := m.state.Fetch(ctx)
+	state, rev, err := f.state.Fetch(ctx)
 	if err != nil {
 		return nil // without a quorum, a running restore cannot be ruled out
 	}
@@ -158,15 +168,15 @@ func (m *Manager) expireFormerData(ctx context.Context, watch *formerDataWatch) 
 		return nil
 	}
 	dir := filepath.Join(parent, filepath.Base(name))
-	primary := cmp.Or(m.n.World().View.Leader, m.n.Config.Name)
-	facts := datasafety.Facts{Occasion: datasafety.Cleanup, Node: dir, Primary: primary, PrimaryData: m.n.World().Data[primary]}
+	primary := cmp.Or(f.n.World().View.Leader, f.n.Config.Name)
+	facts := datasafety.Facts{Occasion: datasafety.Cleanup, Node: dir, Primary: primary, PrimaryData: f.n.World().Data[primary]}
 	if err := datasafety.Decide(facts).Refusal(); err != nil {
 		return err
 	}
 	if pids, err := pgtool.Processes(dir); err != nil || len(pids) > 0 {
 		return err // the directory is in use
 	}
-	existed, err := deleteDataDir(dir, m.n.Config.Postgres.DataDir)
+	existed, err := deleteDataDir(dir, f.n.Config.Postgres.DataDir)
 	if err != nil {
 		return err
 	}
@@ -174,10 +184,10 @@ func (m *Manager) expireFormerData(ctx context.Context, watch *formerDataWatch) 
 		state.Forks[i].Deleted = state.Forks[i].Deleted || state.Forks[i].Aside == name
 	}
 	if existed {
-		m.n.Event(api.EventRecovery, m.n.Config.Name, api.ActorPgha, "the data from before a restore was deleted, because %s: %s",
+		f.n.Event(api.EventRecovery, f.n.Config.Name, api.ActorPgha, "the data from before a restore was deleted, because %s: %s",
 			reason, dir)
 	}
-	return m.saveState(ctx, state, rev)
+	return f.state.saveState(ctx, state, rev)
 }
 
 // deleteDataDir deletes a data directory and its linked directories, except any that live uses. It is idempotent.

@@ -1,9 +1,7 @@
 package restore
 
 import (
-	"encoding/binary"
 	"errors"
-	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -11,6 +9,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/model/clocks"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/tests/kit/must"
@@ -92,45 +91,10 @@ func TestDeleteDataDir(t *testing.T) {
 	}
 }
 
-func TestDeleteLinkedDirsKeepsOtherFiles(t *testing.T) {
-	root := t.TempDir()
-	path := func(name string) string { return filepath.Join(root, name) }
-	link := func(data, name, to string) {
-		must.Succeed(t, os.MkdirAll(filepath.Dir(filepath.Join(path(data), name)), 0o700))
-		must.Succeed(t, os.Symlink(path(to), filepath.Join(path(data), name)))
-	}
-	deleted := []string{"fast/PG_15_202209061", "own/pgha.20261220T100000-2", "wal/000000010000000000000001", "wal/archive_status"}
-	retained := []string{"fast/notes",
-		"fast/pgha.20261221T100000-1/PG_15_202209061", "shared/PG_15_202209061", "wal/pgha.20261221T100000-pg_wal"}
-	for _, d := range append(deleted, retained...) {
-		must.Succeed(t, os.MkdirAll(path(d), 0o700))
-	}
-	link("former", "pg_tblspc/1", "fast")
-	link("former", "pg_tblspc/2", "own/pgha.20261220T100000-2")
-	link("former", "pg_tblspc/3", "shared")
-	link("former", "pg_wal", "wal")
-	link("living", "pg_tblspc/1", "fast/pgha.20261221T100000-1")
-	link("living", "pg_tblspc/3", "shared")
-
-	for range 2 {
-		must.Succeed(t, deleteLinkedDirs(path("former"), path("living")))
-	}
-	for _, d := range deleted {
-		if _, err := os.Stat(path(d)); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("%s was not removed: %v", d, err)
-		}
-	}
-	for _, d := range retained {
-		if _, err := os.Stat(path(d)); err != nil {
-			t.Errorf("%s: %v", d, err)
-		}
-	}
-}
-
 func TestCleanupProblemClearsWithoutFormerData(t *testing.T) {
 	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 	n.Problem(api.CodeFormerData, errors.New("busy"))
-	job := New(n, Deps{}).formerDataJob()
+	job := (&formerDataCleaner{n: n, state: NewStore(n)}).formerDataJob()
 	if job.While() {
 		t.Error("the cleanup runs without former data")
 	}
@@ -140,33 +104,16 @@ func TestCleanupProblemClearsWithoutFormerData(t *testing.T) {
 	}
 }
 
-// writeMinimalData writes the files by which a data directory counts as complete.
-func writeMinimalData(t *testing.T, dir string) {
-	t.Helper()
-	control, err := binary.Append(nil, binary.NativeEndian, struct {
-		SystemID                uint64
-		Version, Catalog, State uint32
-	}{7000000000000000001, 1300, 202209061, 1})
-	must.Succeed(t, err)
-	for _, name := range []string{"base/5/PG_VERSION", "global/pg_filenode.map", "pg_xact/0000", "pg_multixact/offsets/0000",
-		"pg_multixact/members/0000", "pg_wal/000000010000000000000001"} {
-		must.Succeed(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
-		must.Succeed(t, os.WriteFile(filepath.Join(dir, name), []byte("content"), 0o600))
-	}
-	must.Succeed(t, os.WriteFile(filepath.Join(dir, "global", "pg_control"), control, 0o600))
-	must.Succeed(t, os.WriteFile(filepath.Join(dir, "PG_VERSION"), []byte("15\n"), 0o600))
-}
-
 func TestFormerDataOutlastsDamage(t *testing.T) {
 	parent := t.TempDir()
 	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 	n.Config.Postgres.DataDir = filepath.Join(parent, "data")
 	withEtcd(t, n)
-	m := New(n, Deps{})
-	m.currentJob = "" // the cleanup at startup has ended
+	m := &formerDataCleaner{n: n, state: NewStore(n), jobs: NewJobs(n)}
+	m.jobs.Open()
 	former := formerData{"data.aside", time.Now().Add(-2 * formerDataTTL)}
 	writeMinimalData(t, filepath.Join(parent, former.name))
-	must.Succeed(t, m.saveState(t.Context(), restoreState{Forks: []timelineFork{{At: former.at, Node: "n1", Aside: former.name}}}, 0))
+	must.Succeed(t, m.state.saveState(t.Context(), restoreState{Forks: []timelineFork{{At: former.at, Node: "n1", Aside: former.name}}}, 0))
 	expectKept := func(when string, want bool) {
 		t.Helper()
 		refusal := m.expireFormerData(t.Context(), &formerDataWatch{former, former.at})
@@ -183,4 +130,26 @@ func TestFormerDataOutlastsDamage(t *testing.T) {
 	expectKept("the primary is damaged", true)
 	n.SetWorld(node.World{})
 	expectKept("the primary is intact", false)
+}
+
+func TestDecideFormerAge(t *testing.T) {
+	const day = 24 * time.Hour
+	for _, tc := range []struct {
+		name                           string
+		state                          clocks.State
+		byDate, atFirst, watched, want time.Duration
+	}{
+		{"the majority confirms the date", clocks.Confirmed, 8 * day, 8 * day, 0, 8 * day},
+		{"a wrong clock", clocks.Wrong, 21 * day, 20 * day, day, day},
+		{"a disputed clock", clocks.Disputed, 21 * day, 20 * day, day, day},
+		{"a single clock is stepped", clocks.Unconfirmed, 22 * day, day, day, 2 * day},
+		{"a single host has just started", clocks.Unconfirmed, 20 * day, 20 * day, time.Minute, time.Minute},
+		{"and its clock was corrected", clocks.Unconfirmed, 2 * day, 20 * day, day, 2 * day},
+		{"a single host that was restarted", clocks.Unconfirmed, 7 * day, 6 * day, day, 7 * day},
+		{"a date in the future", clocks.Confirmed, -300 * day, -307 * day, 7 * day, 7 * day},
+	} {
+		if got := decideFormerAge(tc.byDate, tc.atFirst, tc.watched, clocks.Verdict{State: tc.state}); got != tc.want {
+			t.Errorf("%s: got %s, want %s", tc.name, got, tc.want)
+		}
+	}
 }

@@ -3,6 +3,7 @@ package restore
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -16,7 +17,8 @@ import (
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
-	"pgha/internal/ops"
+	"pgha/internal/ops/integrity"
+	"pgha/internal/ops/restore/external"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgtool"
@@ -26,7 +28,7 @@ import (
 // FreshHost is a host without a database that restores a lost cluster's data for permanent use. The data directory is Dir/data.
 type FreshHost struct {
 	Workspace
-	Engine Engine
+	Engine Repository
 	// PresentArchive must be set if Engine reads an earlier state of the repository. It lists the present state.
 	PresentArchive func(ctx context.Context, repo int, archive string) (pgbackrest.Archive, error)
 	// SegmentSize is the WAL segment size.
@@ -37,10 +39,6 @@ type FreshHost struct {
 	forks    []timelineFork
 	evidence pgbackrest.Evidence
 }
-
-// WithoutJobLibraries removes from a shared_preload_libraries value the libraries with external side effects, such as job
-// schedulers. A copy would run their jobs a second time.
-func WithoutJobLibraries(preload string) string { return stripJobLibraries(preload) }
 
 // Source describes a restorable state in a repository.
 type Source struct {
@@ -58,22 +56,6 @@ type Source struct {
 	// listed is what that archive held at listedAt.
 	listed   pgbackrest.Archive
 	listedAt time.Time
-}
-
-// ParseStoreTime parses the time as of which a repository is read, and checks the recovery target against it.
-func ParseStoreTime(text, to string, now time.Time) (time.Time, error) {
-	stored, err := parseTarget(text, now, time.Local)
-	if err != nil && timeRE.MatchString(text) { // the other errors offer targets that are not times
-		return time.Time{}, err
-	}
-	if stored.At.Unix() <= 0 { // pgBackRest takes 0 for the present
-		return time.Time{}, fmt.Errorf("give a time shortly before the deletion, in a form such as %q or \"10 min ago\", not %q",
-			formatTime(now), text)
-	}
-	if t, err := parseTarget(to, now, time.Local); err == nil && t.At.After(stored.At) {
-		return time.Time{}, fmt.Errorf("the repository as of %s cannot have the commits until %s: give an earlier --to, or none", stored, t)
-	}
-	return stored.At.Truncate(time.Second), nil
 }
 
 // FindSource plans a recovery to a time, or to the latest state if to is "". It has no side effects.
@@ -119,7 +101,7 @@ func (h FreshHost) FindSource(ctx context.Context, to string) (src Source, err e
 
 // CheckStorage fails if the database does not fit on the disk or a tablespace directory is missing.
 func (h FreshHost) CheckStorage(ctx context.Context, src Source) error {
-	backupDirs, err := src.plan.linkedDirs(ctx, h.dataDir())
+	backupDirs, err := plannedLinkedDirs(ctx, src.plan, h.dataDir())
 	if err == nil {
 		_, err = h.checkTablespaces(backupDirs)
 	}
@@ -170,21 +152,6 @@ func (h FreshHost) CheckCanStart(ctx context.Context, src Source, settings map[s
 // LastArchived returns when the last WAL reached the repository. Later commits are lost.
 func (s Source) LastArchived() time.Time { return s.last.at }
 
-// lastWAL is the most recently archived segment.
-type lastWAL struct {
-	file pgbackrest.Segment
-	at   time.Time
-}
-
-func newestWAL(a pgbackrest.Archive) (last lastWAL) {
-	for file, at := range a.Segments {
-		if at.After(last.at) || at.Equal(last.at) && segmentBefore(last.file, file) {
-			last = lastWAL{file, at}
-		}
-	}
-	return last
-}
-
 // ResumableError is a failure after which the copied files are valid and kept: either the recovering server failed, or the
 // repository failed when a copy already existed.
 type ResumableError struct{ error }
@@ -199,7 +166,7 @@ func (e ResumableError) Unwrap() error { return e.error }
 // queued for archiving. It returns the time of the last commit, or zero if PostgreSQL does not log it. A retry copies only the
 // files that differ.
 func (h FreshHost) Restore(ctx context.Context, src Source, report func(format string, args ...any)) (newest time.Time, err error) {
-	r := h.newRecovery(report)
+	r := h.freshHostRecovery(h.prepareDirs, h.Clone, report)
 	src.plan.recorder = h.newRecorder(report)
 	out, err := r.restoreDurable(ctx, src.plan)
 	switch cleanupCtx := context.WithoutCancel(ctx); {
@@ -211,24 +178,6 @@ func (h FreshHost) Restore(ctx context.Context, src Source, report func(format s
 	default:
 		return newest, errors.Join(asRefusal(err), h.Clear(cleanupCtx))
 	}
-}
-
-func (h FreshHost) newRecovery(report func(format string, args ...any)) *recovery {
-	r := &recovery{Workspace: h.Workspace, layout: h.prepareDirs, durable: true, background: h.Clone, retries: maxReplayRetries}
-	r.external.Rewound, r.external.Staging = true, h.Clone // even the latest state lacks the WAL that was not archived
-	meter, last := ops.NewCopyMeter(time.Now()), time.Now()
-	reportThrottled := func(text string) {
-		if time.Since(last) >= ops.ProgressInterval {
-			last = time.Now()
-			report("%s", text)
-		}
-	}
-	r.hooks = progressHooks{
-		copied:   func(done float64) { reportThrottled(meter.Describe(done, time.Now())) },
-		replayed: func(file string) { reportThrottled(replayedText + file) },
-		retrying: func(reason string) { report("%s; trying again", reason) },
-	}
-	return r
 }
 
 // checkTablespaces fails if another database uses a tablespace directory of the backup. It returns the directories of an earlier attempt.
@@ -252,7 +201,7 @@ func (h FreshHost) checkTablespaces(backupDirs []linkedDir) (currentDirs []linke
 
 // prepareDirs creates the directories for a copy. An earlier attempt is reused for a delta restore or deleted.
 func (h FreshHost) prepareDirs(ctx context.Context, c candidate, opts *pgbackrest.RestoreOptions) error {
-	backupDirs, err := c.linkedDirs(ctx, h.Engine, h.dataDir())
+	backupDirs, err := backupLinkedDirs(ctx, c, h.Engine, h.dataDir())
 	if err != nil {
 		return err
 	}
@@ -305,5 +254,29 @@ func (h FreshHost) Clear(ctx context.Context) error {
 	})
 }
 
-// maxReplayRetries is how often the replay resumes after a repository outage of over a minute. Copying the database again may take hours.
-const maxReplayRetries = 10
+// newRecorder writes to the repository, where the restored cluster or the next attempt finds it. A clone never writes to its original's.
+func (h FreshHost) newRecorder(report func(format string, args ...any)) recorder {
+	if h.Clone {
+		return nil
+	}
+	return func(ctx context.Context, found pgbackrest.Evidence) {
+		if err := h.Engine.StoreEvidence(ctx, found.Dated(time.Now())); err != nil {
+			report("WARNING: the damage cannot be recorded in the repository: %s", err)
+		}
+	}
+}
+
+// UseSavedState loads the earlier restores and the logical slots from the cluster's saved etcd keys. Call it before
+// [FreshHost.FindSource].
+func (h *FreshHost) UseSavedState(ctx context.Context, keys *cluster.Reader, clusterName string) {
+	h.forks = SavedForks(ctx, keys)
+	_, _, _ = keys.Value(ctx, integrity.KeyEvidence, &h.evidence) // the archive of an earlier major version lacks later evidence
+	var config map[string]any
+	if text, err := keys.Bytes(ctx, patroni.Prefix(clusterName)+patroni.KeyConfig); err == nil {
+		_ = json.Unmarshal(text, &config) // without names, the plan warns of slots in general
+	}
+	h.external.Slots = external.DeclaredSlots(config)
+}
+
+// Losses returns the plan lines for the state that is not restored. Call [FreshHost.UseSavedState] first.
+func (h FreshHost) Losses() []string { return external.FreshHostLosses(h.Clone, h.external.Slots) }

@@ -15,22 +15,22 @@ import (
 	"pgha/tests/kit/must"
 )
 
-// flakyEngine records the last restore's options and can simulate an unreachable repository.
-type flakyEngine struct {
-	Engine
+// flakyRepository records the last restore's options and can simulate an unreachable repository.
+type flakyRepository struct {
+	Repository
 	last        pgbackrest.RestoreOptions
 	err         error
 	failMidCopy bool
 }
 
-func (e *flakyEngine) Restore(ctx context.Context, o pgbackrest.RestoreOptions, progress pgbackrest.Progress) error {
+func (e *flakyRepository) Restore(ctx context.Context, o pgbackrest.RestoreOptions, progress pgbackrest.Progress) error {
 	if e.last = o; e.failMidCopy {
 		return errors.Join(e.err, os.WriteFile(filepath.Join(o.Dir, "backup.manifest"), nil, 0o600))
 	}
 	if e.err != nil {
 		return e.err
 	}
-	return e.Engine.Restore(ctx, o, progress)
+	return e.Repository.Restore(ctx, o, progress)
 }
 
 // TestFreshHostRetryReusesCopy restores a database with a tablespace on a host that lacks its locale. Retries must reuse the copy
@@ -46,8 +46,8 @@ func TestFreshHostRetryReusesCopy(t *testing.T) {
 	execSQL(t, s.live, "UPDATE pg_database SET datcollate = 'tlh_XX.UTF-8' WHERE datname = 'postgres'")
 	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
 
-	b := s.freshHost()
-	engine := &flakyEngine{Engine: s.engine}
+	b := newFreshHost(s)
+	engine := &flakyRepository{Repository: s.repository}
 	b.Engine = engine
 	f, err := b.FindSource(ctx, "")
 	must.Succeed(t, err)
@@ -136,7 +136,7 @@ func TestFreshHostReplaysNewTablespace(t *testing.T) {
 	}()
 	s.mkdir(t, "space")
 
-	h := s.freshHost()
+	h := newFreshHost(s)
 	h.Clone = true
 	source, err := h.FindSource(ctx, "")
 	must.Succeed(t, err)

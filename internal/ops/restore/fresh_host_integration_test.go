@@ -4,7 +4,6 @@ package restore
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -28,7 +27,7 @@ func TestFreshHostRestoresLostDatabase(t *testing.T) {
 	execSQL(t, s.live, "CREATE SUBSCRIPTION feed CONNECTION 'host=nowhere' PUBLICATION p WITH (connect = false)")
 	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
 
-	b := s.freshHost()
+	b := newFreshHost(s)
 	p := b.Workspace
 	if _, err := b.FindSource(ctx, "2020-01-01 00:00Z"); err == nil || !strings.Contains(err.Error(), "the oldest time is") {
 		t.Errorf("a time before the backup: %v", err)
@@ -85,7 +84,7 @@ func TestFreshHostRestoresLostDatabase(t *testing.T) {
 // Missing libraries and locales must be detected before the copy.
 func TestCheckCanStart(t *testing.T) {
 	s := newFixture(t)
-	b := s.freshHost()
+	b := newFreshHost(s)
 	for name, tc := range map[string]struct{ value, want string }{
 		"shared_preload_libraries": {"pg_stat_statements, nowhere",
 			`"nowhere": No such file or directory (shared_preload_libraries). Install the package`},
@@ -100,43 +99,10 @@ func TestCheckCanStart(t *testing.T) {
 		map[string]string{"lc_time": "C", "lc_messages": "C.UTF-8", "work_mem": "8MB", "shared_preload_libraries": "pg_stat_statements"}))
 }
 
-// The backup must not be copied a second time.
-func TestReplayResumesAfterRepoFailure(t *testing.T) {
-	s := newFixture(t)
-	ctx := t.Context()
-	must.Succeed(t, s.engine.Backup(ctx, 1, true, nil))
-	info, err := s.engine.Info(ctx)
-	must.Succeed(t, err)
-	execSQL(t, s.live, "CREATE TABLE orders AS SELECT 1 AS id")
-	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
-	execSQL(t, s.live, "INSERT INTO orders VALUES (2)")
-	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
-
-	b := FreshHost{Workspace: s.workspace()}
-	must.Succeed(t, b.mkdir(b.Dir))
-	must.Succeed(t, b.mkdir(b.dataDir()))
-	must.Succeed(t, s.engine.Restore(ctx, pgbackrest.RestoreOptions{Repo: 1, Dir: b.dataDir()}, nil))
-	unavailable := info.Backups[0].To
-	unavailable.File += 2
-	repoUpFile := filepath.Join(s.dir, "answers")
-	get := "[ %f != " + unavailable.String() + " ] || [ -e " + repoUpFile + " ] || exit 255; " +
-		pgbackrest.RestoreCommand(s.engine.Config, b.dataDir())
-	var messages []string
-	restored, err := b.newRecovery(func(format string, args ...any) {
-		if text := fmt.Sprintf(format, args...); !strings.HasPrefix(text, replayedText) {
-			messages = append(messages, text)
-			must.Succeed(t, os.WriteFile(repoUpFile, nil, 0o644))
-		}
-	}).replay(ctx, 1, map[string]string{"restore_command": get})
-	must.Succeed(t, err)
-	if len(messages) != 1 || !strings.Contains(messages[0], "stopped at the WAL file "+unavailable.String()) {
-		t.Errorf("it says %q", messages)
+func newFreshHost(f *fixture) FreshHost {
+	w := Workspace{
+		Dir: filepath.Join(f.dir, "postgres", "15"), RunDir: filepath.Join(f.dir, "run"), BinDir: f.bin,
+		UID: int(f.user.Uid), GID: int(f.user.Gid), Command: f.command,
 	}
-	conn, err := restored.connect(ctx, "postgres")
-	must.Succeed(t, err)
-	if got := queryString(t, conn, "SELECT string_agg(id::text, ' ' ORDER BY id) FROM orders"); got != "1 2" {
-		safety.WrongRestoredData.Errorf(t, "there are the orders %q", got)
-	}
-	must.Succeed(t, conn.Close(ctx))
-	must.Succeed(t, restored.destroy(ctx))
+	return FreshHost{Workspace: w, Engine: f.repository, SegmentSize: pgbackrest.DefaultSegmentSize}
 }

@@ -9,12 +9,18 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"pgha/internal/base/pgsession"
 )
 
 const (
 	// heartbeatInterval is the time between heartbeats. Each is a commit, which makes every minute a reachable target.
 	heartbeatInterval = time.Minute
-	heartbeatTimeout  = 10 * time.Second
+	// heartbeatTimeout bounds a short query on the primary, such as the commit of a heartbeat.
+	heartbeatTimeout = 10 * time.Second
+	// maxHeartbeatAge limits how far the newest restored heartbeat may predate the target. Even an idle primary archives a
+	// heartbeat every 4 minutes.
+	maxHeartbeatAge = 5 * time.Minute
 )
 
 const (
@@ -56,8 +62,8 @@ func isMissingTable(err error) bool {
 }
 
 // lastHeartbeat returns the time of the newest restored heartbeat, or zero if there is no such table.
-func (s *scratchServer) lastHeartbeat(ctx context.Context) (at time.Time, err error) {
-	conn, err := s.connect(ctx, "postgres")
+func lastHeartbeat(ctx context.Context, connect pgsession.Connector) (at time.Time, err error) {
+	conn, err := connect(ctx, "postgres")
 	if err != nil {
 		return at, err
 	}

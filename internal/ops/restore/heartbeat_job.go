@@ -49,7 +49,9 @@ func decideSkipHeartbeat(f idleFacts) bool {
 
 // heartbeatWriter commits the primary's heartbeats.
 type heartbeatWriter struct {
-	m *Manager
+	n *node.Node
+	// repository returns nil while backups are off.
+	repository func() Repository
 
 	written   time.Time // just before the last heartbeat
 	snapshot  string    // just after it; it changes when a write transaction ends
@@ -61,9 +63,16 @@ type heartbeatWriter struct {
 	archivedUntil atomic.Pointer[time.Time]
 }
 
+// newHeartbeatWriter returns a node's writer. repository returns nil while backups are off.
+func newHeartbeatWriter(n *node.Node, repository func() Repository) *heartbeatWriter {
+	return &heartbeatWriter{n: n, repository: repository}
+}
+
+// job writes the heartbeats while this node is the primary of a cluster with backups.
 func (w *heartbeatWriter) job() schedule.Job {
 	return schedule.Job{
-		Name: "write heartbeats for backups", While: w.m.archivesWAL, Every: heartbeatInterval, WaitFirst: true, Run: w.run,
+		Name: "write heartbeats for backups", Every: heartbeatInterval, WaitFirst: true, Run: w.run,
+		While: func() bool { return archivesWAL(w.n) },
 		Sooner: func() time.Duration {
 			if w.skipped && w.hasClockStepped() { // a restore measures a step by the commits on both sides of it
 				return time.Second
@@ -73,7 +82,7 @@ func (w *heartbeatWriter) job() schedule.Job {
 		Stop: func() {
 			w.snapshot, w.skipped = "", false
 			w.archivedUntil.Store(nil)
-			w.m.n.Problem(api.CodeBackupHeartbeat, nil)
+			w.n.Problem(api.CodeBackupHeartbeat, nil)
 		},
 	}
 }
@@ -88,24 +97,24 @@ func (w *heartbeatWriter) report(_ context.Context, r *api.Report) {
 func (w *heartbeatWriter) run(ctx context.Context) error {
 	err := w.beatLocally(ctx)
 	if err != nil && poll.Sleep(ctx, 2*heartbeatTimeout) { // a switchover may be in progress
-		if !w.m.archivesWAL() {
+		if !archivesWAL(w.n) {
 			return nil
 		}
 		err = w.beatLocally(ctx)
 	}
-	w.m.n.ProblemContext(ctx, api.CodeBackupHeartbeat, err)
+	w.n.ProblemContext(ctx, api.CodeBackupHeartbeat, err)
 	return nil
 }
 
 func (w *heartbeatWriter) beatLocally(ctx context.Context) error {
 	connectCtx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
-	conn, err := w.m.n.ConnectLocalPostgres(connectCtx)
+	conn, err := w.n.ConnectLocalPostgres(connectCtx)
 	if err != nil {
 		return fmt.Errorf("connect to write the heartbeat: %w", err)
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	state := w.m.n.Clock().State
+	state := w.n.Clock().State
 	return w.beat(ctx, conn, state == clocks.Wrong || state == clocks.Disputed, w.markAlive)
 }
 
@@ -173,15 +182,21 @@ func (w *heartbeatWriter) hasClockStepped() bool {
 // markAlive stores the substitute for a heartbeat. It fails while something relies on recent WAL: an older pgha, or an operation
 // such as a restore.
 func (w *heartbeatWriter) markAlive(ctx context.Context) error {
-	if err := node.RequireOneVersion(w.m.n.World().Members); err != nil {
+	if err := node.RequireOneVersion(w.n.World().Members); err != nil {
 		return err
 	}
-	if err := ops.CheckUnlocked(ctx, w.m.n); err != nil {
+	if err := ops.CheckUnlocked(ctx, w.n); err != nil {
 		return err
 	}
-	repository, ok := w.m.deps.Engine().(interface{ MarkAlive(context.Context) error })
+	repository, ok := w.repository().(interface{ MarkAlive(context.Context) error })
 	if !ok {
 		return errors.New("backups are off")
 	}
 	return repository.MarkAlive(ctx)
+}
+
+// archivesWAL reports whether this node is the primary of a cluster with backups.
+func archivesWAL(n *node.Node) bool {
+	backups := n.World().Backups
+	return backups != nil && backups.On && n.AdmitsWriters()
 }

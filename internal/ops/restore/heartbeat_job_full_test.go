@@ -17,7 +17,7 @@ func TestIdlePrimarySkipsHeartbeats(t *testing.T) {
 	f, ctx := newFixture(t), t.Context()
 	f.backUp(t)
 	var w heartbeatWriter
-	markAlive, doubtfulClock := f.engine.MarkAlive, false
+	markAlive, doubtfulClock := f.repository.MarkAlive, false
 	expect := func(situation string, want ...bool) {
 		t.Helper()
 		const nextTransaction = "SELECT txid_snapshot_xmax(txid_current_snapshot())::text"
@@ -35,9 +35,11 @@ func TestIdlePrimarySkipsHeartbeats(t *testing.T) {
 		}
 	}
 	expect("after the start", true, true, false)
-	source, err := f.freshHost().FindSource(ctx, "")
+	info, err := f.repository.Info(ctx)
 	must.Succeed(t, err)
-	if source.listed.Alive.IsZero() {
+	listed, err := f.repository.Archive(ctx, 1, info.Backups[0].Archive)
+	must.Succeed(t, err)
+	if listed.Alive.IsZero() {
 		t.Error("a disaster recovery does not see the idle primary")
 	}
 

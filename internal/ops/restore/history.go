@@ -71,3 +71,15 @@ func describeAbandoned(a pgbackrest.Archive, eras []pgbackrest.TimelineSpan, siz
 	}
 	return ""
 }
+
+// timelineFork records that a restore switched timelines. A restore to an earlier time must follow the timeline that was active then.
+type timelineFork struct {
+	At          time.Time `json:"at"`
+	From        uint32    `json:"from"`
+	To          uint32    `json:"to"` // the new timeline
+	Description string    `json:"what"`
+	// Node has the former data in Aside, next to its data directory, until Deleted is set.
+	Node    string `json:"node,omitempty"`
+	Aside   string `json:"aside,omitempty"`
+	Deleted bool   `json:"gone,omitempty"`
+}

@@ -30,7 +30,7 @@ func TestRestoreAbandonedTimeline(t *testing.T) {
 	for archived := time.Now().Unix(); time.Now().Unix() == archived; {
 		time.Sleep(10 * time.Millisecond)
 	}
-	b := s.freshHost()
+	b := newFreshHost(s)
 	p := b.Workspace
 	// serve restores a target and runs it with archiving, like a cluster.
 	serve := func(to, want string) (f Source) {
@@ -42,7 +42,7 @@ func TestRestoreAbandonedTimeline(t *testing.T) {
 		must.Succeed(t, os.MkdirAll(p.RunDir, 0o711))
 		must.Succeed(t, p.mkdir(p.SocketDir()))
 		restored, err := p.start(ctx, false, []string{"-c", "unix_socket_directories=" + p.SocketDir(),
-			"-c", "archive_command=" + pgbackrest.PushCommand(s.engine.Config) + " --pg1-path=" + p.dataDir()})
+			"-c", "archive_command=" + pgbackrest.PushCommand(s.repository.Config) + " --pg1-path=" + p.dataDir()})
 		must.Succeed(t, err)
 		defer func() { must.Succeed(t, restored.shutDown(ctx)) }()
 		must.Succeed(t, restored.waitReady(ctx, nil))

@@ -9,20 +9,21 @@ import (
 	"pgha/api"
 	"pgha/internal/node"
 	"pgha/internal/ops/restore/check"
+	"pgha/internal/ops/restore/external"
 )
 
-func (m *Manager) planInPlace(ctx context.Context, n *node.Node, req api.RestoreRequest) (api.Plan, error) {
-	o, err := m.runPreflight(ctx, n, req)
+func (c *coordinator) planInPlace(ctx context.Context, n *node.Node, req api.RestoreRequest) (api.Plan, error) {
+	o, err := c.runPreflight(ctx, n, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
 	last, _ := check.Last(ctx, n) // only for the time estimate
-	p := o.describe(last, m.now())
-	if lostWrites := m.describeLostWrites(ctx, n, o); lostWrites != "" {
+	p := o.describe(last, correctedNow(c.n))
+	if lostWrites := c.describeLostWrites(ctx, n, o); lostWrites != "" {
 		p.Steps[0] += " " + lostWrites
 	}
-	p.Steps = append(p.Steps, m.inPlaceLosses(ctx, o)...)
-	if unknown := m.unknownPointWarning(ctx, n, o); unknown != "" {
+	p.Steps = append(p.Steps, c.inPlaceLosses(ctx, o)...)
+	if unknown := c.unknownPointWarning(ctx, n, o); unknown != "" {
 		p.Warning = unknown + ". Also, " + p.Warning
 	}
 	return p, nil
@@ -35,8 +36,8 @@ func backupsEnabled(n *node.Node) bool {
 
 // unknownPointWarning returns a warning for a restore point that pgha did not create, if its absence would be detected only
 // during the outage. Otherwise it returns "".
-func (m *Manager) unknownPointWarning(ctx context.Context, n *node.Node, o preflight) string {
-	if o.step != stepBegin || o.copiesFirst() || o.to.Point == "" || !m.pointTime(ctx, o.to.Point).IsZero() {
+func (c *coordinator) unknownPointWarning(ctx context.Context, n *node.Node, o preflight) string {
+	if o.step != stepBegin || o.copiesFirst() || o.to.Point == "" || !pointTime(ctx, c.n, o.to.Point).IsZero() {
 		return ""
 	}
 	names := "none"
@@ -128,4 +129,63 @@ func (p preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 		plan.Warning += ". There is no primary now: the last commits may not be archived"
 	}
 	return plan
+}
+
+// maxListedPoints limits the names in the warning about an unknown point.
+const maxListedPoints = 3
+
+// describeLostWrites returns a sentence about the commits that a restore discards, or "" if unknown.
+func (c *coordinator) describeLostWrites(ctx context.Context, n *node.Node, o preflight) string {
+	if o.step != stepBegin || o.leader == "" {
+		return ""
+	}
+	at := o.to.At
+	switch {
+	case o.undo:
+		at = o.lastApplied().Stopped
+	case o.to.Point != "":
+		at = pointTime(ctx, c.n, o.to.Point)
+	}
+	if at.IsZero() {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+	defer cancel()
+	member, err := n.Member(o.leader)
+	if err != nil {
+		return ""
+	}
+	conn, err := n.ConnectPostgres(ctx, member, "postgres")
+	if err != nil {
+		return ""
+	}
+	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	return formatWriteCount(countWritesSince(ctx, conn, at))
+}
+
+func formatWriteCount(count int64) string {
+	switch {
+	case count < 0:
+		return ""
+	case count == 0:
+		return "No transaction has written anything since."
+	case count == 1:
+		return "At most one transaction is lost."
+	}
+	return fmt.Sprintf("At most %d transactions are lost.", count)
+}
+
+// inPlaceLosses returns the plan lines for the state that an in-place restore or an undo does not bring back.
+func (c *coordinator) inPlaceLosses(ctx context.Context, pre preflight) []string {
+	if pre.step != stepBegin {
+		return nil
+	}
+	return pre.next.losses(external.PrimaryInventory(ctx, c.n, pre.leader), unloggedExportDir(asidePath(c.n, pre.next)))
+}
+
+func (op operation) losses(inv external.Inventory, exportDir string) []string {
+	if op.Undo && !op.FromRepo {
+		return inv.UndoLosses(op.Node, exportDir)
+	}
+	return inv.InPlaceLosses(op.rewinds())
 }

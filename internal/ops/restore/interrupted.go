@@ -24,23 +24,23 @@ func decideInterrupted(req request, id string) step {
 }
 
 // unfinished returns the in-place restore that etcd has. Without its node, only the operator's undo can end it.
-func (m *Manager) unfinished(*node.None) *ops.Unfinished {
-	state, w := m.state.Cached(), m.n.World()
+func (c *coordinator) unfinished(*node.None) *ops.Unfinished {
+	state, w := c.state.Cached(), c.n.World()
 	if state == nil || state.Current == nil || !node.HasMember(w.Members, state.Current.Node) {
 		return nil
 	}
 	work := &ops.Unfinished{Delay: ops.OperatorDelay}
 	if !w.View.Paused {
-		work.Run = func(ctx context.Context, run *ops.Run) (any, error) { return m.resume(ctx, run, *state.Current) }
+		work.Run = func(ctx context.Context, run *ops.Run) (any, error) { return c.resume(ctx, run, *state.Current) }
 	}
 	return work
 }
 
 // resume takes the step of decideInterrupted.
-func (m *Manager) resume(ctx context.Context, run *ops.Run, op operation) (none api.Restored, err error) {
-	op.declare(m.n, run)
+func (c *coordinator) resume(ctx context.Context, run *ops.Run, op operation) (none api.Restored, err error) {
+	op.declare(c.n, run)
 	var req request
-	if _, err := m.observe(ctx, m.n, &req); err != nil {
+	if _, err := c.observe(ctx, c.n, &req); err != nil {
 		return none, errors.Join(ops.ErrNotReady, err)
 	}
 	switch decideInterrupted(req, op.ID) {
@@ -48,10 +48,10 @@ func (m *Manager) resume(ctx context.Context, run *ops.Run, op operation) (none 
 		return none, errors.New("the restore was ended by another command: see pgha events")
 	case stepAbort:
 		reason := "the restore was interrupted before its outage, and is rolled back: to start it again: " + req.Current.resumeCommand()
-		return none, errors.Join(errors.New(reason), m.abort(ctx, m.n, run, false))
+		return none, errors.Join(errors.New(reason), c.abort(ctx, c.n, run, false))
 	case stepResume:
-		m.n.Event(api.EventRecovery, "", api.ActorPgha, "%s was interrupted, and is resumed", *req.Current)
-		return m.runPhases(ctx, m.n, run)
+		c.n.Event(api.EventRecovery, "", api.ActorPgha, "%s was interrupted, and is resumed", *req.Current)
+		return c.runPhases(ctx, c.n, run)
 	}
 	return none, ops.ErrNotReady
 }

@@ -2,83 +2,126 @@ package restore
 
 import (
 	"context"
+	"sync"
+	"time"
 
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
-	"pgha/internal/pg/pgtool"
 )
 
 // checkJobName is the only job that gives way to others, because it can take days under load and is repeated on a schedule.
 const checkJobName = "the restore check"
 
-// beginJob is [Manager.beginIdleJob] for work that an operator waits for. It first ends a restore check.
-func (m *Manager) beginJob(ctx context.Context, job string) (context.Context, func(), error) {
-	if ended := m.cancelCheck(job); ended != nil {
+// Jobs admits one job at a time on this node, such as a restore or the deletion of a copy, and records its progress.
+type Jobs struct {
+	n *node.Node
+
+	daemonCtx context.Context
+	cancel    context.CancelFunc
+	running   sync.WaitGroup
+
+	mu         sync.Mutex
+	currentJob string // "" when idle
+	cancelJob  context.CancelCauseFunc
+	jobEnded   chan struct{}
+	progress   Progress
+}
+
+// NewJobs returns a node's Jobs, which refuses all jobs until [Jobs.Open] is called.
+func NewJobs(n *node.Node) *Jobs {
+	j := &Jobs{n: n, currentJob: "the cleanup at startup"}
+	j.daemonCtx, j.cancel = context.WithCancel(context.Background())
+	return j
+}
+
+// Open admits jobs from now on. Call it once, when the previous daemon's copies are deleted.
+func (j *Jobs) Open() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.currentJob = ""
+}
+
+// Close refuses new jobs, cancels the running work and waits for its end.
+func (j *Jobs) Close() {
+	j.mu.Lock()
+	j.cancel()
+	j.mu.Unlock()
+	j.running.Wait()
+}
+
+// DaemonContext returns a context that [Jobs.Close] cancels.
+func (j *Jobs) DaemonContext() context.Context { return j.daemonCtx }
+
+// Go lets a running job start work that outlasts it. [Jobs.Close] waits for that work too.
+func (j *Jobs) Go(work func()) { j.running.Go(work) }
+
+// beginJob is [Jobs.beginIdleJob] for work that an operator waits for. It first ends a restore check.
+func (j *Jobs) beginJob(ctx context.Context, job string) (context.Context, func(), error) {
+	if ended := j.cancelCheck(job); ended != nil {
 		select {
 		case <-ended:
 		case <-ctx.Done():
 			return nil, nil, context.Cause(ctx)
 		}
 	}
-	return m.beginIdleJob(ctx, job)
+	return j.beginIdleJob(ctx, job)
 }
 
 // cancelCheck returns nil if no restore check runs, or else a channel that is closed when the check has deleted its copy.
-func (m *Manager) cancelCheck(job string) <-chan struct{} {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.currentJob != checkJobName {
+func (j *Jobs) cancelCheck(job string) <-chan struct{} {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.currentJob != checkJobName {
 		return nil
 	}
-	m.cancelJob(cluster.Errorf(cluster.CodeUnavailable, "%s gave way to %s: repeat it afterwards", checkJobName, job))
-	return m.jobEnded
+	j.cancelJob(cluster.Errorf(cluster.CodeUnavailable, "%s gave way to %s: repeat it afterwards", checkJobName, job))
+	return j.jobEnded
 }
 
 // beginIdleJob admits one job at a time on this node. The returned context is also canceled when the daemon stops.
-func (m *Manager) beginIdleJob(ctx context.Context, job string) (context.Context, func(), error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (j *Jobs) beginIdleJob(ctx context.Context, job string) (context.Context, func(), error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
 	switch {
-	case m.daemonCtx.Err() != nil:
-		return nil, nil, cluster.Errorf(cluster.CodeUnavailable, "the daemon on %s is stopping", m.n.Config.Name)
-	case m.currentJob != "":
+	case j.daemonCtx.Err() != nil:
+		return nil, nil, cluster.Errorf(cluster.CodeUnavailable, "the daemon on %s is stopping", j.n.Config.Name)
+	case j.currentJob != "":
 		const format = "%s has to wait on %s: %s is in progress; follow or cancel it with pgha operation"
-		return nil, nil, cluster.Errorf(cluster.CodeConflict, format, job, m.n.Config.Name, m.currentJob)
+		return nil, nil, cluster.Errorf(cluster.CodeConflict, format, job, j.n.Config.Name, j.currentJob)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	m.currentJob, m.progress = job, Progress{}
-	m.cancelJob, m.jobEnded = cancel, make(chan struct{})
-	m.jobs.Add(1)
-	stop := context.AfterFunc(m.daemonCtx, func() { cancel(node.ErrDaemonStopping) })
+	j.currentJob, j.progress = job, Progress{}
+	j.cancelJob, j.jobEnded = cancel, make(chan struct{})
+	j.running.Add(1)
+	stop := context.AfterFunc(j.daemonCtx, func() { cancel(node.ErrDaemonStopping) })
 	return ctx, func() {
 		stop()
 		cancel(nil)
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.currentJob, m.progress = "", Progress{}
-		close(m.jobEnded)
-		m.jobs.Done()
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		j.currentJob, j.progress = "", Progress{}
+		close(j.jobEnded)
+		j.running.Done()
 	}, nil
 }
 
-// blockingJob returns the job because of which [Manager.beginJob] would refuse another, or "".
-func (m *Manager) blockingJob() string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.currentJob == checkJobName {
+// blockingJob returns the job because of which [Jobs.beginJob] would refuse another, or "".
+func (j *Jobs) blockingJob() string {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.currentJob == checkJobName {
 		return ""
 	}
-	return m.currentJob
+	return j.currentJob
 }
 
-// checkCopyBytes returns the space on the data disk that a running restore check would give to another job.
-func (m *Manager) checkCopyBytes() uint64 {
-	m.mu.Lock()
-	isChecking := m.currentJob == checkJobName
-	m.mu.Unlock()
-	if !isChecking {
-		return 0
-	}
-	size, _ := pgtool.DirSize(m.workspace(checkName).Dir) // 0 after an error
-	return uint64(size)
+func (j *Jobs) isChecking() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.currentJob == checkJobName
 }
+
+// correctedNow returns the time, by the majority's clock if this node's is wrong.
+func correctedNow(n *node.Node) time.Time { return n.Clock().Correct(time.Now()) }
+
+const cleanupRetryDelay = time.Minute

@@ -1,62 +1,15 @@
 package restore
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"pgha/internal/base/diskuse"
 	"pgha/tests/kit/must"
 )
-
-func TestDecideSpaceByDisk(t *testing.T) {
-	disk := func(need int64, free uint64) *diskSpace {
-		return &diskSpace{diskuse.Space{Free: free, Total: 1000}, need}
-	}
-	for _, tc := range []struct {
-		name  string
-		disks map[string]*diskSpace
-		want  string // error substring
-	}{
-		{"there is room", map[string]*diskSpace{"/data": disk(100, 251), "/fast": disk(50, 201)}, ""},
-		{"not for a tablespace", map[string]*diskSpace{"/data": disk(100, 251), "/fast": disk(100, 250)},
-			"(/fast); or repeat with --discard"},
-		{"all is in tablespaces", map[string]*diskSpace{"/data": {need: -5}}, ""},
-	} {
-		if err := decideSpaceByDisk(tc.disks); (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
-			t.Errorf("%s: %v, want %q", tc.name, err, tc.want)
-		}
-	}
-}
-
-func TestDecideOverwrite(t *testing.T) {
-	wal, fast, slow := linkedDir{walDir, "/wal"}, linkedDir{tablespaceLinkDir + "/1", "/fast"}, linkedDir{tablespaceLinkDir + "/2", "/slow"}
-	for _, tc := range []struct {
-		name            string
-		current, backup []linkedDir
-		want            string // error substring
-	}{
-		{"the same", []linkedDir{fast, wal}, []linkedDir{wal, fast}, ""},
-		{"one was dropped", []linkedDir{wal}, []linkedDir{wal, fast}, ""},
-		{"one is new", []linkedDir{wal, fast, slow}, []linkedDir{wal, fast}, "the tablespace in /slow was created after the backup"},
-	} {
-		if err := checkTablespacesInBackup(tc.current, tc.backup); (err == nil) != (tc.want == "") ||
-			err != nil && !strings.Contains(err.Error(), tc.want) {
-			t.Errorf("%s: %v, want %q", tc.name, err, tc.want)
-		}
-	}
-}
-
-func TestDecidePathLengths(t *testing.T) {
-	long := linkedDir{tablespaceLinkDir + "/16384", "/" + strings.Repeat("x", 80)}
-	if err := decidePathLengths([]linkedDir{{walDir, long.path}, {tablespaceLinkDir + "/1", "/fast"}}); err != nil {
-		t.Error(err)
-	}
-	if err := decidePathLengths([]linkedDir{long}); err == nil || !strings.Contains(err.Error(), "too long") {
-		t.Errorf("a tablespace that no replica could copy: %v", err)
-	}
-}
 
 func TestFinalizeLinkedDirsResumes(t *testing.T) {
 	const id = "20261221T140259.000"
@@ -80,5 +33,40 @@ func TestFinalizeLinkedDirsResumes(t *testing.T) {
 	must.Succeed(t, os.Symlink(p.path, filepath.Join(data, p.link)))
 	if err := finalizeLinkedDirs(data, id); err == nil || !strings.Contains(err.Error(), "is in the way") {
 		t.Errorf("a tablespace has taken the place of another: %v", err)
+	}
+}
+
+func TestDeleteLinkedDirsKeepsOtherFiles(t *testing.T) {
+	root := t.TempDir()
+	path := func(name string) string { return filepath.Join(root, name) }
+	link := func(data, name, to string) {
+		must.Succeed(t, os.MkdirAll(filepath.Dir(filepath.Join(path(data), name)), 0o700))
+		must.Succeed(t, os.Symlink(path(to), filepath.Join(path(data), name)))
+	}
+	deleted := []string{"fast/PG_15_202209061", "own/pgha.20261220T100000-2", "wal/000000010000000000000001", "wal/archive_status"}
+	retained := []string{"fast/notes",
+		"fast/pgha.20261221T100000-1/PG_15_202209061", "shared/PG_15_202209061", "wal/pgha.20261221T100000-pg_wal"}
+	for _, d := range append(deleted, retained...) {
+		must.Succeed(t, os.MkdirAll(path(d), 0o700))
+	}
+	link("former", "pg_tblspc/1", "fast")
+	link("former", "pg_tblspc/2", "own/pgha.20261220T100000-2")
+	link("former", "pg_tblspc/3", "shared")
+	link("former", "pg_wal", "wal")
+	link("living", "pg_tblspc/1", "fast/pgha.20261221T100000-1")
+	link("living", "pg_tblspc/3", "shared")
+
+	for range 2 {
+		must.Succeed(t, deleteLinkedDirs(path("former"), path("living")))
+	}
+	for _, d := range deleted {
+		if _, err := os.Stat(path(d)); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("%s was not removed: %v", d, err)
+		}
+	}
+	for _, d := range retained {
+		if _, err := os.Stat(path(d)); err != nil {
+			t.Errorf("%s: %v", d, err)
+		}
 	}
 }

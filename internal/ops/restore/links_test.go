@@ -8,16 +8,17 @@ import (
 	"testing"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/pgdata"
 	"pgha/tests/kit/must"
 )
 
 func TestLinksToRootsDirectoriesAreRefused(t *testing.T) {
 	const user = 12345
-	private := t.TempDir() + "/" + pendingPrefix + "x"
+	private := t.TempDir() + "/pgha.making-x"
 	p := Workspace{Dir: t.TempDir(), UID: user, GID: user, externalDirs: []string{private + "/new"}}
 	must.Succeed(t, errors.Join(os.Mkdir(private, 0o700), p.mkdir(p.dataDir()),
 		fsx.ChosenBy(user).Symlink(private, p.dataDir()+"/"+walDir)))
-	must.Succeed(t, os.WriteFile(private+"/00000002.history", []byte(timelinePlaceholder), 0o600))
+	must.Succeed(t, os.WriteFile(private+"/00000002.history", []byte(pgdata.TimelinePlaceholder), 0o600))
 	for name, err := range map[string]error{
 		"chown":   p.chownTree(private),
 		"mkdir":   p.mkdir(p.externalDirs[0]),

@@ -2,12 +2,9 @@ package restore
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-
-	"pgha/internal/node"
 )
 
 // Each heartbeat records the next transaction ID, so that a plan can estimate how many write transactions a restore discards.
@@ -25,45 +22,4 @@ func countWritesSince(ctx context.Context, conn *pgx.Conn, at time.Time) (count 
 		return -1 // the time precedes the first heartbeat
 	}
 	return count
-}
-
-// describeLostWrites returns a sentence about the commits that a restore discards, or "" if unknown.
-func (m *Manager) describeLostWrites(ctx context.Context, n *node.Node, o preflight) string {
-	if o.step != stepBegin || o.leader == "" {
-		return ""
-	}
-	at := o.to.At
-	switch {
-	case o.undo:
-		at = o.lastApplied().Stopped
-	case o.to.Point != "":
-		at = m.pointTime(ctx, o.to.Point)
-	}
-	if at.IsZero() {
-		return ""
-	}
-	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
-	defer cancel()
-	member, err := n.Member(o.leader)
-	if err != nil {
-		return ""
-	}
-	conn, err := n.ConnectPostgres(ctx, member, "postgres")
-	if err != nil {
-		return ""
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	return formatWriteCount(countWritesSince(ctx, conn, at))
-}
-
-func formatWriteCount(count int64) string {
-	switch {
-	case count < 0:
-		return ""
-	case count == 0:
-		return "No transaction has written anything since."
-	case count == 1:
-		return "At most one transaction is lost."
-	}
-	return fmt.Sprintf("At most %d transactions are lost.", count)
 }

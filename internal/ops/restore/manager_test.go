@@ -1,40 +1,16 @@
 package restore
 
 import (
-	"context"
-	"errors"
 	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"pgha/internal/base/poll"
-	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
 )
-
-// listOnlyEngine returns fixed backup and WAL listings.
-type listOnlyEngine struct {
-	Engine
-	backups  []pgbackrest.Backup
-	archives map[string]pgbackrest.Archive
-	onList   func(context.Context) // runs in each WAL listing; may be nil
-}
-
-func (e listOnlyEngine) Info(context.Context) (pgbackrest.Info, error) {
-	return pgbackrest.Info{Repos: []pgbackrest.RepoInfo{{Number: 1}}, Backups: e.backups}, nil
-}
-
-func (e listOnlyEngine) Archive(ctx context.Context, _ int, archive string) (pgbackrest.Archive, error) {
-	if e.onList != nil {
-		e.onList(ctx)
-	}
-	return e.archives[archive], nil
-}
 
 // A rolled-back upgrade leaves two restorable archives of the same major version. A time between the first archive's last WAL and
 // the second's first backup must be refused, not replaced by another state.
@@ -47,7 +23,7 @@ func TestPlanRecoveryAfterUpgradeRollback(t *testing.T) {
 		return pgbackrest.Backup{Label: archive, Repo: 1, Full: true, Archive: archive, Start: at(clock),
 			Stop: at(clock), From: wal(timeline, file), To: wal(timeline, file)}
 	}
-	all := listOnlyEngine{
+	all := listOnlyRepository{
 		backups: []pgbackrest.Backup{backup("15-1", "02:00", 1, 2), backup("17-2", "10:00", 1, 9), backup("15-3", "14:00", 2, 6)},
 		archives: map[string]pgbackrest.Archive{
 			"15-1": {Segments: map[pgbackrest.Segment]time.Time{wal(1, 2): at("02:00"), wal(1, 3): at("06:00"), wal(1, 4): at("09:00")}},
@@ -58,7 +34,7 @@ func TestPlanRecoveryAfterUpgradeRollback(t *testing.T) {
 	noNewBackup.backups = all.backups[:2]
 	for _, tc := range []struct {
 		name string
-		repo listOnlyEngine
+		repo listOnlyRepository
 		to   Target
 		want string
 		err  string
@@ -77,8 +53,7 @@ func TestPlanRecoveryAfterUpgradeRollback(t *testing.T) {
 		file.Postgres.BinDir = "/usr/lib/postgresql/15/bin"
 		n := node.New(config.Paths{}, file, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 		n.SetWorld(node.World{MajorChangedAt: at("12:00")})
-		r := New(n, Deps{Engine: func() Engine { return tc.repo }})
-		r.state.SetCached(restoreState{Current: &operation{SegmentSize: pgbackrest.DefaultSegmentSize}})
+		r := NewPlanner(n, Sources{Current: func() Repository { return tc.repo }, Restores: firstRestore{}})
 		plan, err := r.planRecovery(t.Context(), tc.to)
 		switch {
 		case tc.err != "" && (err == nil || !strings.Contains(err.Error(), tc.err)):
@@ -89,43 +64,8 @@ func TestPlanRecoveryAfterUpgradeRollback(t *testing.T) {
 	}
 }
 
-// A restore begins by listing WAL, which takes minutes in a large repository.
-func TestTasksAllowSlowListing(t *testing.T) { synctest.Test(t, testTasksAllowSlowListing) }
+// firstRestore is a running restore that has recorded the segment size, so that planning reads no data directory.
+type firstRestore struct{}
 
-func testTasksAllowSlowListing(t *testing.T) {
-	const worksFor = 5 * time.Hour
-	var endedAfter time.Duration
-	slowThenStuck := func(ctx context.Context) {
-		start := time.Now()
-		for time.Since(start) < worksFor && poll.Sleep(ctx, 30*time.Minute) {
-			stall.Advance(ctx)
-		}
-		<-ctx.Done()
-		endedAfter = max(endedAfter, time.Since(start))
-	}
-	backup := pgbackrest.Backup{Label: "15-1", Repo: 1, Full: true, Archive: "15-1",
-		Start: date(t, "2026-12-21 02:00:00+00"), Stop: date(t, "2026-12-21 02:00:00+00")}
-	repo := listOnlyEngine{backups: []pgbackrest.Backup{backup}, onList: slowThenStuck}
-	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData},
-		config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
-	r := New(n, Deps{Engine: func() Engine { return repo }, LocalPostgres: &fakePostgres{}})
-	r.currentJob = ""
-	r.state.SetCached(restoreState{Current: &operation{SegmentSize: pgbackrest.DefaultSegmentSize}})
-	r.registerTasks()
-	m := cluster.Member{Name: "n1"}
-	for name, call := range map[string]func() error{
-		"beside": func() error {
-			_, err := InspectSideTask.RunOn(t.Context(), n, m, InspectRequest{To: new(Latest())})
-			return err
-		},
-		"whole": func() error {
-			_, err := PreflightTask.RunOn(t.Context(), n, m, PreflightRequest{To: new(Latest())})
-			return err
-		},
-	} {
-		endedAfter = 0
-		if err := call(); endedAfter < worksFor || !errors.Is(err, stall.ErrStalled) {
-			t.Errorf("%s: the listing has ended after %s: %v", name, endedAfter, err)
-		}
-	}
-}
+func (firstRestore) Forks() []timelineFork { return nil }
+func (firstRestore) SegmentSize() uint64   { return pgbackrest.DefaultSegmentSize }

@@ -2,12 +2,15 @@ package restore
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
+	"pgha/internal/node"
 	"pgha/internal/node/advice"
+	"pgha/internal/ops"
 )
 
 // phase is a stage of an in-place restore. Each phase is stored before its work begins, and that work is idempotent.
@@ -86,18 +89,6 @@ func (op operation) recoveryAdvice(remove string) string {
 		command += `; another target works too, and "latest" is the state before this restore`
 	}
 	return fmt.Sprintf("%s has not finished: resume with %s; if %s is lost for good: %s, then pgha restore undo", op, command, op.Node, remove)
-}
-
-// timelineFork records that a restore switched timelines. A restore to an earlier time must follow the timeline that was active then.
-type timelineFork struct {
-	At          time.Time `json:"at"`
-	From        uint32    `json:"from"`
-	To          uint32    `json:"to"` // the new timeline
-	Description string    `json:"what"`
-	// Node has the former data in Aside, next to its data directory, until Deleted is set.
-	Node    string `json:"node,omitempty"`
-	Aside   string `json:"aside,omitempty"`
-	Deleted bool   `json:"gone,omitempty"`
 }
 
 // restoreState is the cluster's record of in-place restores.
@@ -226,4 +217,13 @@ func (state restoreState) status() *api.Restoring {
 	}
 	return &api.Restoring{What: state.Current.String(), Since: state.Current.Since, Node: state.Current.Node,
 		Serves: state.Current.Phase == phaseStopReplicas || state.Current.Phase == phaseFollow, GoOn: state.Current.resumeCommand()}
+}
+
+// rewinds reports whether the result can lack commits of the present data.
+func (op operation) rewinds() bool { return op.Undo || !op.Target.IsLatest() }
+
+// declare tells the runner what an in-place restore needs, and which command continues it: "10 min ago" would mean another time.
+func (op operation) declare(n *node.Node, run *ops.Run) {
+	run.NeedsNodes(slices.DeleteFunc(n.DataNodes(), func(name string) bool { return !op.needs(name) })...)
+	run.ContinueWith(string(inPlaceCommand(api.RestoreRequest{To: op.To, Undo: op.Undo, Discard: op.Discard})))
 }

@@ -196,10 +196,3 @@ func TestSwapDirsResumes(t *testing.T) {
 		t.Error(err)
 	}
 }
-
-func TestWithoutRecoverySettings(t *testing.T) {
-	got := withoutRecoverySettings("# Recovery settings\nrestore_command = 'pgbackrest archive-get %f \"%p\"'\nrecovery_target_time = '2026-12-21'\nRecovery_Target_Action='promote'\narchive_mode = 'on'\nwork_mem = '8MB'\n")
-	if want := "# Recovery settings\narchive_mode = 'on'\nwork_mem = '8MB'\n"; got != want {
-		t.Errorf("%q, want %q", got, want)
-	}
-}

@@ -10,31 +10,39 @@ import (
 	"pgha/internal/node"
 )
 
-func (m *Manager) prepare(ctx context.Context, req PrepareRequest) (none node.None, err error) {
+const (
+	// preparedCopyTTL is how long a prepared copy waits for its restore to begin.
+	preparedCopyTTL = 2 * time.Minute
+	// A restore to the latest state replays new WAL in rounds, until a round is this short or the last one.
+	shortCatchUp = 10 * time.Second
+	maxCatchUps  = 5
+)
+
+func (r *replacer) prepare(ctx context.Context, req PrepareRequest) (none node.None, err error) {
 	t := req.To
-	ctx, release, err := m.beginJob(ctx, "the restore to "+t.String())
+	ctx, release, err := r.jobs.beginJob(ctx, "the restore to "+t.String())
 	if err != nil {
 		return none, err
 	}
 	defer release()
-	ctx, claim, err := m.claimBackups(ctx, "the copy for the restore to "+t.String(), true)
+	ctx, claim, err := claimBackups(ctx, r.n, "the copy for the restore to "+t.String(), true)
 	if err != nil {
 		return none, err
 	}
 	defer releaseOnError(claim, &err)
-	plan, err := m.planReplacement(ctx, t)
+	plan, err := r.planReplacement(ctx, t)
 	if err != nil {
 		return none, asRefusal(err)
 	}
-	rec, done := m.newCopy(ctx, plan), preparedCopy{id: req.ID}
-	rec.background, rec.hooks = true, m.trackCopy(claim)
+	rec, done := r.newCopy(ctx, plan), preparedCopy{id: req.ID}
+	rec.background, rec.hooks = true, r.jobs.trackCopy(claim)
 	if t.IsLatest() {
 		done.warning, err = rec.tryCandidates(ctx, plan, func(c candidate, _ bool) error {
 			done.unfinished = &c
-			if err := rec.copyBackup(ctx, plan.engine, c); err != nil {
+			if err := rec.copyBackup(ctx, plan.repository, c); err != nil {
 				return err
 			}
-			return m.catchUp(ctx, rec, c.timeline)
+			return r.catchUp(ctx, rec, c.timeline)
 		})
 	} else {
 		var out Result
@@ -45,26 +53,54 @@ func (m *Manager) prepare(ctx context.Context, req PrepareRequest) (none node.No
 	if err != nil {
 		return none, errors.Join(asRefusal(err), rec.Clear(context.WithoutCancel(ctx)))
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	r.leftovers.mu.Lock()
+	defer r.leftovers.mu.Unlock()
 	done.expires = time.Now().Add(preparedCopyTTL)
-	m.prepared, m.cleanedUp = done, false
-	m.jobs.Go(func() { m.holdPrepared(req.ID, claim) })
+	r.leftovers.prepared, r.leftovers.cleanedUp = done, false
+	r.jobs.Go(func() { r.holdPrepared(req.ID, claim) })
 	return none, nil
 }
 
-// holdPrepared keeps the claim of a prepared copy until the restore takes the copy, or [Manager.cleanUpAborted] has deleted it.
-func (m *Manager) holdPrepared(id string, claim *node.Claim) {
-	defer claim.Release()
-	for exists := true; exists && poll.Sleep(m.daemonCtx, recoveryPollInterval); {
-		hasBegun := m.n.World().Restoring != nil
-		claim.Update(func(needs *api.Claim) { needs.Scratch = !hasBegun })
-		m.mu.Lock()
-		exists = m.prepared.id == id
-		if exists && claim.Err() != nil {
-			m.prepared.expires = time.Time{}
-			m.n.Wake()
+// catchUp replays the WAL that this primary has written until now, and leaves the copy in recovery.
+func (r *replacer) catchUp(ctx context.Context, rec *recovery, timeline uint32) error {
+	for range maxCatchUps {
+		// The copy can resume its replay only at a checkpoint.
+		conn, err := r.n.ConnectLocalPostgres(ctx)
+		if err != nil {
+			return err
 		}
-		m.mu.Unlock()
+		_, err = conn.Exec(ctx, "CHECKPOINT")
+		var position uint64
+		if err == nil {
+			err = conn.QueryRow(ctx, "SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint").Scan(&position)
+		}
+		_ = conn.Close(ctx)
+		now := time.Now()
+		if err == nil {
+			err = archiveWALOn(ctx, r.n, r.n.Config.Name)
+		}
+		if err != nil {
+			return errNotArchived(err)
+		}
+		if err := rec.replayAndStop(ctx, timeline, position); err != nil || time.Since(now) < shortCatchUp {
+			return err
+		}
+	}
+	return nil
+}
+
+// holdPrepared keeps the claim of a prepared copy until the restore takes the copy, or [leftovers.cleanUpAborted] has deleted it.
+func (r *replacer) holdPrepared(id string, claim *node.Claim) {
+	defer claim.Release()
+	for exists := true; exists && poll.Sleep(r.jobs.DaemonContext(), recoveryPollInterval); {
+		hasBegun := r.n.World().Restoring != nil
+		claim.Update(func(needs *api.Claim) { needs.Scratch = !hasBegun })
+		r.leftovers.mu.Lock()
+		exists = r.leftovers.prepared.id == id
+		if exists && claim.Err() != nil {
+			r.leftovers.prepared.expires = time.Time{}
+			r.n.Wake()
+		}
+		r.leftovers.mu.Unlock()
 	}
 }

@@ -3,16 +3,11 @@
 package restore
 
 import (
-	"context"
 	"path/filepath"
 	"testing"
 
-	"github.com/jackc/pgx/v5"
-
 	"pgha/internal/base/pace"
 	"pgha/internal/base/pgdata"
-	"pgha/internal/base/stall"
-	"pgha/internal/pg/postgres/tablerestore"
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/wait"
 )
@@ -21,13 +16,13 @@ func TestPacedReplayEndsAtPlannedWAL(t *testing.T) {
 	f := newFixture(t)
 	f.backUp(t)
 	execSQL(t, f.live, "CREATE TABLE t AS SELECT 'planned' AS v")
-	must.Succeed(t, f.engine.Check(t.Context()))
-	plan := f.plan(t, Latest())
+	must.Succeed(t, f.repository.Check(t.Context()))
+	plan := planOfE(t, f, Latest())
 	execSQL(t, f.live, "UPDATE t SET v = 'later'")
-	must.Succeed(t, f.engine.Check(t.Context()))
+	must.Succeed(t, f.repository.Check(t.Context()))
 	ctx := pace.With(t.Context(), pace.Options{Share: pace.Manual, HasClients: func() bool { return false }})
-	must.Succeed(t, f.engine.Verify(ctx, 1))
-	s, err := f.workspace().restoreScratch(ctx, plan, false, progressHooks{})
+	must.Succeed(t, f.repository.Verify(ctx, 1))
+	s, err := workspaceOfE(f).restoreScratch(ctx, plan, false, progressHooks{})
 	must.Succeed(t, err)
 	defer s.kill()
 	if got, err := s.queryColumn(ctx, "SELECT v FROM public.t"); err != nil || got[0] != "planned" {
@@ -35,18 +30,15 @@ func TestPacedReplayEndsAtPlannedWAL(t *testing.T) {
 	}
 }
 
-func TestProbesTellWorkFromWaiting(t *testing.T) {
+func TestSessionsProbeTellsWorkFromWaiting(t *testing.T) {
 	f := newFixture(t)
 	server, err := pgdata.ReadPIDFile(filepath.Join(f.dir, "live"))
 	must.Succeed(t, err)
-	connect := func(ctx context.Context, _ string) (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, f.live.Config()) }
-	execSQL(t, f.live, "SET application_name = '"+tablerestore.ApplicationName+"'")
-	for name, probe := range map[string]stall.Probe{"load": loadProbe(connect, 0), "sessions": sessionsProbe(server.PID)} {
-		probe(t.Context())
-		execSQL(t, f.live, "CREATE TABLE "+name+" AS SELECT generate_series(1, 200000)")
-		if !probe(t.Context()) {
-			t.Errorf("%s: work is no progress", name)
-		}
-		wait.Until(t, name+": a waiting session to make no progress", func() bool { return !probe(t.Context()) })
+	probe := sessionsProbe(server.PID)
+	probe(t.Context())
+	execSQL(t, f.live, "CREATE TABLE work AS SELECT generate_series(1, 200000)")
+	if !probe(t.Context()) {
+		t.Error("work is no progress")
 	}
+	wait.Until(t, "a waiting session to make no progress", func() bool { return !probe(t.Context()) })
 }

@@ -11,29 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"pgha/internal/pg/pgbackrest"
-	"pgha/internal/pg/postgres"
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/safety"
 )
-
-// startLive runs the live server on the current data directory, with that directory's settings, until stop is called.
-func (f *fixture) startLive(t *testing.T) (conn *pgx.Conn, stop func()) {
-	t.Helper()
-	data := filepath.Join(f.dir, "live")
-	f.run(t, "pg_ctl", "start", "-D", data, "-s", "-w", "-t", "120", "-l", filepath.Join(f.dir, "again.log"))
-	c, err := postgres.SuperuserConfig(filepath.Join(f.dir, "socket"), scratchPort)
-	must.Succeed(t, err)
-	c.RuntimeParams["synchronous_commit"] = "local" // there is no standby
-	conn, err = pgx.ConnectConfig(t.Context(), c)
-	must.Succeed(t, err)
-	return conn, func() {
-		must.Succeed(t, conn.Close(context.Background()))
-		f.run(t, "pg_ctl", "stop", "-D", data, "-s", "-w", "-m", "fast")
-	}
-}
 
 // TestInPlaceRestoreAndUndo restores, writes and undoes with real PostgreSQL and pgBackRest. Each timeline must be archived from
 // its start, and a later restore must follow the newest.
@@ -45,25 +26,8 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 	execSQL(t, s.live, "CREATE TABLESPACE fast LOCATION '"+tablespace+"'")
 	execSQL(t, s.live, "CREATE TABLE orders (id int) TABLESPACE fast")
 
-	// Write the first heartbeat while another session creates its table.
-	c, err := postgres.SuperuserConfig(filepath.Join(s.dir, "socket"), scratchPort)
-	must.Succeed(t, err)
-	c.RuntimeParams["synchronous_commit"] = "local" // there is no standby
-	other, err := pgx.ConnectConfig(ctx, c)
-	must.Succeed(t, err)
-	execSQL(t, other, "BEGIN")
-	execSQL(t, other, heartbeatTableSQL)
-	written := make(chan error, 1)
-	go func() { written <- writeHeartbeat(ctx, s.live) }()
-	for queryString(t, other, "SELECT (count(*) > 0)::text FROM pg_locks WHERE NOT granted") == "false" && ctx.Err() == nil {
-		time.Sleep(10 * time.Millisecond)
-	}
-	execSQL(t, other, "COMMIT")
-	must.Succeed(t, <-written)
-	must.Succeed(t, other.Close(ctx))
-
-	must.Succeed(t, s.engine.Backup(ctx, 1, true, nil))
-	info, err := s.engine.Info(ctx)
+	must.Succeed(t, s.repository.Backup(ctx, 1, true, nil))
+	info, err := s.repository.Info(ctx)
 	must.Succeed(t, err)
 	backup := info.Backups[0]
 	for time.Now().Before(restorableFrom(backup)) {
@@ -82,8 +46,8 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 	must.Succeed(t, os.Rename(filepath.Join(live, walDir), wal))
 	must.Succeed(t, os.Symlink(wal, filepath.Join(live, walDir)))
 
-	p := s.workspace()
-	plan := s.plan(t, Target{At: before})
+	p := workspaceOfE(s)
+	plan := planOfE(t, s, Target{At: before})
 	const rows = "SELECT string_agg(id::text, ' ' ORDER BY id) FROM orders"
 	result, err := p.replacementRecovery(live, plan, progressHooks{}).restoreDurable(ctx, plan)
 	must.Succeed(t, err)
@@ -125,10 +89,10 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 	stop()
 
 	// The former data must resume without replaying the later writes.
-	former := s.workspace()
+	former := workspaceOfE(s)
 	former.Dir, former.existingData = "", live+".former"
 	for _, timeline := range []uint32{3, 3} { // idempotent
-		resumed, err := former.resume(ctx, pgbackrest.RestoreCommand(s.engine.Config, former.existingData), progressHooks{})
+		resumed, err := former.resume(ctx, pgbackrest.RestoreCommand(s.repository.Config, former.existingData), progressHooks{})
 		must.Succeed(t, err)
 		if resumed.Timeline < timeline {
 			t.Errorf("the way back leads to timeline %d", resumed.Timeline)
@@ -153,14 +117,14 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 	must.Succeed(t, switchAndArchiveWAL(ctx, conn))
 	stop()
 
-	stored, err := s.engine.Archive(ctx, 1, backup.Archive)
+	stored, err := s.repository.Archive(ctx, 1, backup.Archive)
 	must.Succeed(t, err)
 	if gaps := pgbackrest.FindGaps(stored, info.Backups, pgbackrest.DefaultSegmentSize); len(gaps) > 0 {
 		t.Errorf("WAL seems to be missing: %+v", gaps)
 	}
 
 	// Restore the same backup to the end of each timeline: as a side instance, then by overwriting.
-	side, err := p.restoreScratch(ctx, s.plan(t, Latest()), true, progressHooks{})
+	side, err := p.restoreScratch(ctx, planOfE(t, s, Latest()), true, progressHooks{})
 	must.Succeed(t, err)
 	conn, err = side.connect(ctx, "postgres")
 	must.Succeed(t, err)
@@ -169,7 +133,7 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 	}
 	must.Succeed(t, conn.Close(ctx))
 	must.Succeed(t, side.destroy(ctx))
-	plan = s.plan(t, Target{Timeline: 2})
+	plan = planOfE(t, s, Target{Timeline: 2})
 	former.existingData = live
 	// Simulate timelines created while archiving was off.
 	former.highestTimeline = 9

@@ -10,22 +10,15 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
 	"pgha/tests/kit/must"
-	"pgha/tests/kit/testetcd"
 )
-
-// withEtcd gives a node an etcd of its own.
-func withEtcd(t *testing.T, n *node.Node) {
-	t.Helper()
-	c := testetcd.New(t)
-	n.SetEtcd(c, cluster.NewStore(c, n.State.ClusterID))
-}
 
 func TestReconcileHoldsReplicaDuringRestore(t *testing.T) {
 	n := node.New(config.Paths{}, config.File{Name: "n2", Role: cluster.RoleData},
 		config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Deps{})
 	withEtcd(t, n)
 	pg, holds := &fakePostgres{stopped: make(chan struct{})}, &programs.Holds{}
-	r := New(n, Deps{LocalPostgres: pg, Holds: holds})
+	state := NewStore(n)
+	r := NewService(n, serviceDeps{Postgres: pg, Holds: holds, Store: state, Jobs: NewJobs(n)})
 	ctx := t.Context()
 	reconcile := func(when string, want bool) {
 		t.Helper()
@@ -39,10 +32,10 @@ func TestReconcileHoldsReplicaDuringRestore(t *testing.T) {
 	}
 	store := func(c restoreState) {
 		t.Helper()
-		_, rev, err := r.state.Fetch(ctx)
+		_, rev, err := state.Fetch(ctx)
 		must.Succeed(t, err)
-		must.Succeed(t, r.saveState(ctx, c, rev))
-		if err := r.saveState(ctx, c, rev); !errors.As(err, new(*cluster.Error)) {
+		must.Succeed(t, state.saveState(ctx, c, rev))
+		if err := state.saveState(ctx, c, rev); !errors.As(err, new(*cluster.Error)) {
 			t.Errorf("whoever comes second is told: %v", err)
 		}
 	}
@@ -51,10 +44,10 @@ func TestReconcileHoldsReplicaDuringRestore(t *testing.T) {
 	reconcile("nothing is known", false)
 	store(restoreState{})
 	reconcile("there is no restore", false)
-	if _, err := r.handleHalt(ctx, node.None{}); !errors.As(err, new(*cluster.Error)) || !pg.running.Load() {
+	if _, err := r.replacer.handleHalt(ctx, node.None{}); !errors.As(err, new(*cluster.Error)) || !pg.running.Load() {
 		t.Errorf("a question that comes late is told: %v", err)
 	}
-	r.state.SetCached(inPhase(phaseRestore))
+	state.SetCached(inPhase(phaseRestore))
 	reconcile("what was read is from before the end", false)
 	if !pg.running.Load() {
 		t.Fatal("what serves was stopped for a restore that has ended")
@@ -66,7 +59,7 @@ func TestReconcileHoldsReplicaDuringRestore(t *testing.T) {
 	reconcile("it has stopped", true)
 	store(inPhase(phaseStart))
 	reconcile("the primary starts", true)
-	r.state.SetCached(restoreState{})
+	state.SetCached(restoreState{})
 	reconcile("what was read is from before the beginning", true)
 	store(inPhase(phaseFollow))
 	reconcile("the primary serves", false)

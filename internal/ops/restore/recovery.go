@@ -1,19 +1,16 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pace"
-	"pgha/internal/model/cluster"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
 )
@@ -22,8 +19,8 @@ import (
 // The kinds of restore differ only in these fields.
 type recovery struct {
 	Workspace
-	// layout prepares the directories for a backup, and adds them to pgBackRest's arguments.
-	layout func(context.Context, candidate, *pgbackrest.RestoreOptions) error
+	// layout is nil if the data is there already, and no backup is copied.
+	layout Layout
 	// durable means that the result will serve clients. Other results are deleted after use.
 	durable  bool
 	readOnly bool
@@ -43,6 +40,9 @@ type recovery struct {
 	restoredDatabases map[string]time.Time
 }
 
+// Layout prepares the directories for a backup, and adds them to pgBackRest's options.
+type Layout func(context.Context, candidate, *pgbackrest.RestoreOptions) error
+
 // recovered is a verified result, with its running server.
 type recovered struct {
 	*scratchServer
@@ -50,108 +50,6 @@ type recovered struct {
 	from candidate
 	// skipped describes the damaged backups that were tried first.
 	skipped string
-}
-
-// damagedBackupError is a failure that another backup may not have.
-type damagedBackupError struct{ error }
-
-func (d damagedBackupError) Unwrap() error { return d.error }
-
-// isWorthTrying reports whether the next candidate can succeed after a candidate failed with err.
-func isWorthTrying(next, failed candidate, to Target, err error) bool {
-	var later laterBackupError
-	var unreached targetNotReachedError
-	var early earlyEndError
-	switch {
-	case errors.As(err, &unreached):
-		if next.IsSuspect() && compareBackups(next.Backup, failed.Backup) > 0 && next.Stop.After(unreached.lastCommit) {
-			return true // the WAL between the two may be damaged
-		}
-		// A restore point may be older than the backup.
-		return next.timeline != failed.timeline || to.Point != "" && compareBackups(next.Backup, failed.Backup) < 0
-	case next.timeline != failed.timeline:
-		return false // the target may well be on the first timeline, and then this one has another state
-	case errors.As(err, &early):
-		return next.StopLSN > early.position
-	case errors.As(err, &later):
-		return next.StopLSN <= later.target
-	case errors.As(err, new(walFetchError)), errors.As(err, new(lateTablespaceError)):
-		return compareBackups(next.Backup, failed.Backup) > 0 // older backups need the same WAL
-	}
-	text := err.Error()
-	if e := new(pgbackrest.Error); errors.As(err, &e) {
-		text = e.Output
-	}
-	return errors.As(err, new(damagedBackupError)) && !strings.Contains(text, "No space left")
-}
-
-// tryCandidates calls try until a candidate succeeds. It returns a description of the damaged backups before that one.
-func (r *recovery) tryCandidates(ctx context.Context, plan recoveryPlan, try func(c candidate, last bool) error) (string, error) {
-	var skipped string
-	var firstDamage error
-	for remaining := slices.Clone(plan.candidates); ; {
-		c := remaining[0]
-		err := try(c, len(remaining) == 1)
-		plan.record(ctx, c.findEvidence(err, r.readLogTail(), plan.segmentSize)...)
-		if err == nil || ctx.Err() != nil {
-			return skipped, err
-		}
-		remaining = slices.DeleteFunc(remaining[1:], func(next candidate) bool { return !isWorthTrying(next, c, plan.to, err) })
-		if errors.As(err, new(*pgbackrest.Error)) && len(remaining) > 0 {
-			remaining = filterReachable(ctx, plan.engine, remaining)
-		}
-		var unreached targetNotReachedError
-		switch {
-		case len(remaining) == 0 && errors.As(err, &unreached):
-			return skipped, errors.Join(firstDamage, unreachableTargetError{refuseNotReached(plan.to, unreached), unreached})
-		case len(remaining) == 0:
-			return skipped, cmp.Or(firstDamage, c.adviseEarlierTime(err))
-		case errors.As(err, new(damagedBackupError)):
-			text := fmt.Sprintf("the backup %s cannot be restored (%s), so pgha tried %s", c.Label, err, remaining[0].Label)
-			skipped, firstDamage = joinWarnings(skipped, text), cmp.Or(firstDamage, err)
-		}
-	}
-}
-
-// adviseEarlierTime extends the error about an unreadable WAL file with the archive time of the preceding file.
-func (c candidate) adviseEarlierTime(err error) error {
-	var failed walFetchError
-	if !errors.As(err, &failed) {
-		return err
-	}
-	bad, invalid := pgbackrest.ParseSegment(failed.file) // fails for a history file
-	var last time.Time
-	for file, at := range c.archived {
-		if invalid == nil && file.Timeline <= bad.Timeline && segmentBefore(file, bad) && at.After(last) {
-			last = at
-		}
-	}
-	if last.IsZero() {
-		return err
-	}
-	return cluster.Errorf(cluster.CodeUnavailable,
-		"%s: the previous file was archived at %s. To make later times restorable again, run pgha backup now --full", err, formatTime(last))
-}
-
-// unreachableTargetError is the refusal for a target that is not in the WAL.
-type unreachableTargetError struct {
-	error
-	cause targetNotReachedError
-}
-
-func (u unreachableTargetError) Unwrap() []error { return []error{u.error, u.cause} }
-
-// filterReachable removes the candidates of unreachable repositories: each would wait for the same timeouts.
-func filterReachable(ctx context.Context, e Engine, all []candidate) []candidate {
-	info, err := e.Info(ctx)
-	return slices.DeleteFunc(all, func(c candidate) bool {
-		return err != nil ||
-			slices.ContainsFunc(info.Repos, func(r pgbackrest.RepoInfo) bool { return r.Number == c.Repo && r.Problem != nil })
-	})
-}
-
-func joinWarnings(all ...string) string {
-	return strings.Join(slices.DeleteFunc(all, func(w string) bool { return w == "" }), "; ")
 }
 
 // recoverTo restores the plan's target and returns the running server. After an error no server runs.
@@ -200,14 +98,14 @@ func (r *recovery) recoverTo(ctx context.Context, plan recoveryPlan) (out recove
 
 // attempt copies one backup and replays the WAL to the target.
 func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) (s *scratchServer, err error) {
-	if err := r.copyBackup(ctx, plan.engine, c); err != nil {
+	if err := r.copyBackup(ctx, plan.repository, c); err != nil {
 		return nil, err
 	}
 	switch {
 	case plan.to.Position.isSet():
 		s, err = r.replayToPosition(ctx, c, plan.to.Position.LSN)
 	case plan.to.At.IsZero():
-		return r.replay(ctx, c.timeline, plan.to.settings())
+		return r.replay(ctx, c.timeline, targetSettings(plan.to))
 	default:
 		s, err = r.replayToTime(ctx, plan, c)
 	}
@@ -227,7 +125,7 @@ func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) 
 		return nil, damagedBackupError{err}
 	}
 	// PostgreSQL has replayed everything up to the next commit, and DROP DATABASE deletes files before it commits.
-	if err := r.copyBackup(ctx, plan.engine, c); err != nil {
+	if err := r.copyBackup(ctx, plan.repository, c); err != nil {
 		return nil, err
 	}
 	end, err = plan.openWAL(c, r.dataDir()).lastEndBefore(ctx, end)
@@ -237,18 +135,8 @@ func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) 
 	return r.replayToPosition(ctx, c, end)
 }
 
-// lastArchived returns the WAL file with the highest position at the time of the plan.
-func (c candidate) lastArchived() (last pgbackrest.Segment) {
-	for file := range c.archived {
-		if file.Timeline <= c.timeline && segmentBefore(last, file) {
-			last = file
-		}
-	}
-	return last
-}
-
 // copyBackup has pgBackRest restore the files of a backup.
-func (r *recovery) copyBackup(ctx context.Context, e Engine, c candidate) error {
+func (r *recovery) copyBackup(ctx context.Context, e Repository, c candidate) error {
 	opts := c.restoreOptions()
 	opts.Dir, opts.KeepArchiveMode, opts.LowPriority = r.dataDir(), r.durable, r.background
 	if pace.ShareOf(ctx) != pace.Unlimited { // a paced replay might never catch up with a busy primary

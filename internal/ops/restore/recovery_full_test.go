@@ -7,23 +7,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
-	"pgha/api"
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/safety"
 )
 
-func (f *fixture) now(t *testing.T) (to Target) {
-	t.Helper()
-	must.Succeed(t, f.live.QueryRow(t.Context(), "SELECT clock_timestamp()").Scan(&to.At))
-	return to
-}
-
 // checkRestore restores a target into a scratch server and checks the result of a query. It returns the warning.
-func (f *fixture) checkRestore(t *testing.T, to Target, query, want string) string {
+func checkRestore(t *testing.T, f *fixture, to Target, query, want string) string {
 	t.Helper()
-	got, err := f.workspace().restoreScratch(t.Context(), f.plan(t, to), true, progressHooks{})
+	got, err := workspaceOfE(f).restoreScratch(t.Context(), planOfE(t, f, to), true, progressHooks{})
 	must.Succeed(t, err)
 	defer func() { must.Succeed(t, got.destroy(t.Context())) }()
 	rows, err := got.queryColumn(t.Context(), query)
@@ -53,11 +45,11 @@ func TestRestoreBeforeDrop(t *testing.T) {
 	must.Succeed(t, switchAndArchiveWAL(t.Context(), s.live))
 	const query = "SELECT id FROM public.orders UNION SELECT datname FROM pg_database WHERE length(datname) = 1 ORDER BY 1"
 	for want, to := range targets {
-		if warning := s.checkRestore(t, to, query, want); warning != "" {
+		if warning := checkRestore(t, s, to, query, want); warning != "" {
 			t.Errorf("%s: %s", want, warning)
 		}
 	}
-	if warning := s.checkRestore(t, Target{}, query, "1"); !strings.Contains(warning, "database template1 was already being dropped") {
+	if warning := checkRestore(t, s, Target{}, query, "1"); !strings.Contains(warning, "database template1 was already being dropped") {
 		t.Errorf("the warning about an invalid database is %q", warning)
 	}
 }
@@ -67,7 +59,7 @@ func TestRestoreFromOlderBackup(t *testing.T) {
 	execSQL(t, s.live, "CREATE TABLE orders AS SELECT '1' AS id")
 	s.backUp(t)
 	execSQL(t, s.live, "INSERT INTO orders VALUES (2)")
-	must.Succeed(t, s.engine.Backup(t.Context(), 1, false, nil))
+	must.Succeed(t, s.repository.Backup(t.Context(), 1, false, nil))
 	execSQL(t, s.live, "INSERT INTO orders VALUES (3)")
 	must.Succeed(t, switchAndArchiveWAL(t.Context(), s.live))
 	manifests, err := filepath.Glob(filepath.Join(s.dir, "store/*/backup/main/*I/backup.manifest*"))
@@ -75,10 +67,10 @@ func TestRestoreFromOlderBackup(t *testing.T) {
 	for _, file := range manifests {
 		must.Succeed(t, os.Truncate(file, 100))
 	}
-	if warning := s.checkRestore(t, Target{}, "SELECT id FROM public.orders", "1 2 3"); !strings.Contains(warning, "I cannot be restored") {
+	if warning := checkRestore(t, s, Target{}, "SELECT id FROM public.orders", "1 2 3"); !strings.Contains(warning, "I cannot be restored") {
 		t.Errorf("the warning about the skipped backup is %q", warning)
 	}
-	if first := s.plan(t, Latest()).first(); !first.Full || first.IsSuspect() {
+	if first := planOfE(t, s, Latest()).first(); !first.Full || first.IsSuspect() {
 		t.Errorf("the next restore begins with %+v", first.Backup)
 	}
 }
@@ -94,28 +86,7 @@ func TestRestoreWithRaisedPreparedLimit(t *testing.T) {
 	s.live, _ = s.startLive(t)
 	execSQL(t, s.live, "BEGIN; LOCK orders; PREPARE TRANSACTION 'xa'")
 	must.Succeed(t, switchAndArchiveWAL(t.Context(), s.live))
-	if warning := s.checkRestore(t, Target{}, "SELECT gid FROM pg_prepared_xacts", "xa"); warning != "" {
+	if warning := checkRestore(t, s, Target{}, "SELECT gid FROM pg_prepared_xacts", "xa"); warning != "" {
 		t.Error(warning)
-	}
-}
-
-func TestCheckReadsGINIndexes(t *testing.T) {
-	s := newFixture(t)
-	execSQL(t, s.live, "CREATE TABLE docs AS SELECT ARRAY[i] AS tags FROM generate_series(1, 1000) i; CREATE INDEX tags ON docs USING gin (tags)")
-	execSQL(t, s.live, "CHECKPOINT")
-	index := queryString(t, s.live, "SELECT pg_relation_filepath('tags')")
-	f, err := os.OpenFile(filepath.Join(s.dir, "live", index), os.O_WRONLY, 0)
-	must.Succeed(t, err)
-	_, err = f.WriteAt([]byte("damage"), 12000)
-	must.Succeed(t, err)
-	must.Succeed(t, f.Close())
-	s.backUp(t)
-	must.Succeed(t, switchAndArchiveWAL(t.Context(), s.live))
-	got, err := s.workspace().restoreScratch(t.Context(), s.plan(t, Latest()), false, progressHooks{})
-	must.Succeed(t, err)
-	check, err := got.checkIntegrity(t.Context(), api.RestoreCheck{Started: time.Now()}, time.Time{})
-	must.Succeed(t, got.destroy(t.Context()))
-	if err != nil || !strings.Contains(check.Problem, index) || !strings.Contains(got.Warning, "checksum errors") {
-		t.Errorf("the check reports %q and warns %q (%v)", check.Problem, got.Warning, err)
 	}
 }

@@ -6,73 +6,61 @@ import (
 	"errors"
 	"time"
 
-	"pgha/internal/base/age"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
-	"pgha/internal/ops/integrity"
 	"pgha/internal/pg/pgbackrest"
 )
 
 // pendingWALTimeout bounds the wait for WAL that the primary has and the repository still lacks.
 const pendingWALTimeout = 30 * time.Second
 
-func (m *Manager) newSelector(ctx context.Context) selector {
-	s := selector{major: m.n.Config.PGMajor(), config: m.n.Paths.BackupConf(), clock: m.n.Clock()}
-	s.majorChanged = age.Credible(m.n.World().MajorChangedAt, m.now())
-	s.segmentSize = m.segmentSize(ctx)
-	s.evidence, s.recorder = integrity.BackupEvidence(m.n.World()), m.recordEvidence
-	return s
-}
-
 // planRecovery plans a recovery from the current repositories, or else from a former repository.
-func (m *Manager) planRecovery(ctx context.Context, t Target) (plan recoveryPlan, err error) {
-	s := m.newSelector(ctx)
+func (p *Planner) planRecovery(ctx context.Context, t Target) (plan recoveryPlan, err error) {
+	s := p.newSelector(ctx)
 	if t.Point != "" {
-		point := m.findPoint(ctx, t.Point)
+		point := findPoint(ctx, p.n, t.Point)
 		s.pointTime, s.pointPosition = point.At, point.Position
 	}
-	if c := m.state.Cached(); c != nil {
-		s.forks = c.Forks
-	}
-	if periods := m.misdated.Cached(); periods != nil {
+	s.forks = p.sources.Restores.Forks()
+	if periods := p.misdated.Cached(); periods != nil {
 		s.misdatedBy = periods.offsetAt(t.At)
 	}
-	e, engineErr := m.engine()
-	if engineErr == nil {
-		plan, err = m.planWithPendingWAL(ctx, s, e, t)
-		if missing, ok := errors.AsType[unarchivedError](err); ok && m.archiveIfPresent(ctx, missing.file) {
-			plan, err = m.planWithPendingWAL(ctx, s, e, t)
+	e, offErr := p.repository()
+	if offErr == nil {
+		plan, err = p.planWithPendingWAL(ctx, s, e, t)
+		if missing, ok := errors.AsType[unarchivedError](err); ok && p.archiveIfPresent(ctx, missing.file) {
+			plan, err = p.planWithPendingWAL(ctx, s, e, t)
 		}
 		// For a restore point the plan keeps newer backups as a last resort.
 		if err == nil && (s.pointTime.IsZero() || !s.pointTime.Before(plan.first().Stop)) {
-			return m.preferNewerBase(ctx, s, plan), nil
+			return p.preferNewerBase(ctx, s, plan), nil
 		}
 	}
 	s.closed = true
-	for _, e := range m.formerEngines() {
+	for _, e := range p.formerRepositories() {
 		former, formerErr := s.plan(ctx, e, t)
 		if formerErr == nil && (s.pointTime.IsZero() || !s.pointTime.Before(former.first().Stop)) {
 			return former, nil
 		}
-		if engineErr != nil {
+		if offErr != nil {
 			err = cmp.Or(err, formerErr)
 		}
 	}
-	if engineErr != nil && err != nil {
-		return plan, cluster.Errorf(cluster.CodeConflict, "%v, and the former repository cannot restore %s: %v", engineErr, t, err)
+	if offErr != nil && err != nil {
+		return plan, cluster.Errorf(cluster.CodeConflict, "%v, and the former repository cannot restore %s: %v", offErr, t, err)
 	}
-	return plan, cmp.Or(err, engineErr)
+	return plan, cmp.Or(err, offErr)
 }
 
 // preferNewerBase returns the plan with the newest base backup. After a move to another site and back, the nodes' repositories
 // have older backups but no WAL of the time in between.
-func (m *Manager) preferNewerBase(ctx context.Context, s selector, plan recoveryPlan) recoveryPlan {
-	w, at := m.n.World(), cmp.Or(plan.to.At, s.pointTime)
+func (p *Planner) preferNewerBase(ctx context.Context, s selector, plan recoveryPlan) recoveryPlan {
+	w, at := p.n.World(), cmp.Or(plan.to.At, s.pointTime)
 	if at.IsZero() || !cluster.HasSites(w.Members) || w.Backups == nil || at.After(w.Backups.Since) {
 		return plan
 	}
 	s.closed = true
-	for _, e := range m.formerEngines() {
+	for _, e := range p.formerRepositories() {
 		other, err := s.plan(ctx, e, plan.to)
 		if err == nil && other.first().Stop.After(plan.first().Stop) && at.After(other.first().Stop) {
 			other.highestTimeline = max(other.highestTimeline, plan.highestTimeline)
@@ -82,22 +70,15 @@ func (m *Manager) preferNewerBase(ctx context.Context, s selector, plan recovery
 	return plan
 }
 
-func (m *Manager) formerEngines() []Engine {
-	if m.deps.FormerEngines == nil {
-		return nil
-	}
-	return m.deps.FormerEngines()
-}
-
 // planWithPendingWAL does not report WAL as missing while the primary can still archive it, for example after a switchover.
-func (m *Manager) planWithPendingWAL(ctx context.Context, s selector, e Engine, t Target) (recoveryPlan, error) {
+func (p *Planner) planWithPendingWAL(ctx context.Context, s selector, e Repository, t Target) (recoveryPlan, error) {
 	for start := time.Now(); ; {
 		plan, err := s.plan(ctx, e, t)
 		var gap missingWALError
 		if !errors.As(err, &gap) {
 			return plan, err
 		}
-		present, queued := m.primaryHasWAL(ctx, gap.first)
+		present, queued := p.primaryHasWAL(ctx, gap.first)
 		if present && time.Since(start) < pendingWALTimeout && poll.Sleep(ctx, 2*time.Second) {
 			continue
 		}
@@ -111,21 +92,21 @@ func (m *Manager) planWithPendingWAL(ctx context.Context, s selector, e Engine, 
 
 // archiveIfPresent archives the primary's current WAL if the primary has the file, and reports whether it did.
 // A dry run needs this too, because it supplies the plan that the operator confirms.
-func (m *Manager) archiveIfPresent(ctx context.Context, file pgbackrest.Segment) bool {
-	present, _ := m.primaryHasWAL(ctx, file)
-	return present && archiveWALOn(ctx, m.n, m.n.World().View.Leader) == nil
+func (p *Planner) archiveIfPresent(ctx context.Context, file pgbackrest.Segment) bool {
+	present, _ := p.primaryHasWAL(ctx, file)
+	return present && archiveWALOn(ctx, p.n, p.n.World().View.Leader) == nil
 }
 
 // primaryHasWAL reports whether a WAL file is in the primary's pg_wal, and whether it waits for the archiver.
 // Both are false if the primary does not answer.
-func (m *Manager) primaryHasWAL(ctx context.Context, file pgbackrest.Segment) (present, queued bool) {
+func (p *Planner) primaryHasWAL(ctx context.Context, file pgbackrest.Segment) (present, queued bool) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
-	member, err := m.n.Member(m.n.World().View.Leader)
+	member, err := p.n.Member(p.n.World().View.Leader)
 	if err != nil {
 		return false, false
 	}
-	conn, err := m.n.ConnectPostgres(ctx, member, "postgres")
+	conn, err := p.n.ConnectPostgres(ctx, member, "postgres")
 	if err != nil {
 		return false, false
 	}
@@ -133,4 +114,13 @@ func (m *Manager) primaryHasWAL(ctx context.Context, file pgbackrest.Segment) (p
 	_ = conn.QueryRow(ctx, `SELECT (pg_stat_file('pg_wal/' || $1, true)).size IS NOT NULL,
 		(pg_stat_file('pg_wal/archive_status/' || $1 || '.ready', true)).size IS NOT NULL`, file.String()).Scan(&present, &queued)
 	return present, queued
+}
+
+// archivedTimeline returns the timeline of the repository's latest state, or 0 if it has none.
+func (p *Planner) archivedTimeline(ctx context.Context) uint32 {
+	plan, err := p.planRecovery(ctx, Target{ArchiveEnd: true})
+	if err != nil {
+		return 0 // an earlier target may still be restorable
+	}
+	return plan.first().timeline
 }

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+	_ "time/tzdata" // the host may have no time zone database
 
 	"pgha/internal/pg/pgbackrest"
-	"pgha/internal/pg/pgtool"
 )
 
 func TestWorthTrying(t *testing.T) {
@@ -59,34 +59,31 @@ func TestDecideReached(t *testing.T) {
 	}
 }
 
-func TestDecideComplete(t *testing.T) {
-	const size = pgbackrest.DefaultSegmentSize
-	stopped := pgtool.Control{Checkpoint: "0/9000028", Timeline: 2, SegmentSize: size}
-	for name, tc := range map[string]struct {
-		to       Target
-		timeline uint32
-		lastFile uint64
-		refused  bool
-	}{
-		"all WAL":              {timeline: 2, lastFile: 8},
-		"the last file lacks":  {timeline: 2, lastFile: 7, refused: true},
-		"another timeline":     {timeline: 1, lastFile: 8, refused: true},
-		"a target in the past": {to: Target{Point: "p"}, timeline: 1, lastFile: 3},
-	} {
-		c := candidate{history: history{timeline: tc.timeline}, walEnd: (tc.lastFile - 1) * size}
-		if err := checkLastWALArchived(recoveryPlan{to: tc.to, candidates: []candidate{c}}, stopped); (err != nil) != tc.refused {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-}
-
 func TestAdviseEarlierTime(t *testing.T) {
 	c := candidate{archived: map[pgbackrest.Segment]time.Time{}}
 	for file := range uint32(5) {
 		c.archived[pgbackrest.Segment{Timeline: 1, File: file}] = time.Unix(int64(file), 0)
 	}
-	err := c.adviseEarlierTime(exitErrorFromLog(`FATAL:  could not restore file "000000010000000000000003" from archive`))
+	err := adviseEarlierTime(c, exitErrorFromLog(`FATAL:  could not restore file "000000010000000000000003" from archive`))
 	if !strings.Contains(err.Error(), "archived at 1970-01-01 00:00:02+00") {
 		t.Error(err)
+	}
+}
+
+func TestRefuseNotReached(t *testing.T) {
+	for _, tc := range []struct {
+		to     Target
+		newest time.Time
+		want   string
+	}{
+		{Target{At: date(t, "2026-12-21 12:00:00+00")}, date(t, "2026-12-21 10:41:22.5+00"),
+			"the newest time is 2026-12-21 10:41:22+00; for the newest state: --to latest"},
+		{Target{At: date(t, "2026-12-21 12:00:00+00")}, date(t, "2026-12-21 10:41:22+00"), "the newest time is 2026-12-21 10:41:21+00"},
+		{Target{At: date(t, "2026-12-21 12:00:00+00")}, time.Time{}, "nothing was committed between the backup and 2026-12-21 12:00:00+00"},
+		{Target{Point: "p"}, date(t, "2026-12-21 10:41:22+00"), `there is no restore point "p"`},
+	} {
+		if err := refuseNotReached(tc.to, targetNotReachedError{tc.newest}); !strings.Contains(err.Error(), tc.want) {
+			t.Errorf("%s: %v, want %q", tc.to, err, tc.want)
+		}
 	}
 }

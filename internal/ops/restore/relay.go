@@ -19,6 +19,7 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
+	"pgha/internal/node"
 )
 
 // A restored copy has no TCP port. Another data node reaches it through an HTTP upgrade on the API.
@@ -29,8 +30,8 @@ const (
 
 func socketIn(dir string) string { return filepath.Join(dir, fmt.Sprintf(".s.PGSQL.%d", scratchPort)) }
 
-func (m *Manager) serveSession(w http.ResponseWriter, req *http.Request) {
-	b := m.sideInfo()
+func (k *Keeper) serveSession(w http.ResponseWriter, req *http.Request) {
+	b := k.sideInfo()
 	if b == nil || req.Header.Get("Upgrade") != sessionProtocol {
 		api.Reply(w, nil, cluster.Errorf(cluster.CodeBadRequest, "this request needs a restored copy and pgha psql --beside"))
 		return
@@ -47,7 +48,7 @@ func (m *Manager) serveSession(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	fmt.Fprintf(client, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", sessionProtocol)
-	splice(m.daemonCtx, client, server)
+	splice(k.jobs.DaemonContext(), client, server)
 }
 
 // splice copies in both directions until one side or the context ends.
@@ -64,7 +65,8 @@ func splice(ctx context.Context, a, b io.ReadWriteCloser) {
 
 // relay is a Unix socket for root that leads to the restored copy on another node. It lasts from its first use until the daemon stops.
 type relay struct {
-	*Manager
+	n         *node.Node
+	daemonCtx context.Context
 
 	mu sync.Mutex
 	to string // the node; "" before the first use

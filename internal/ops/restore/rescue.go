@@ -63,7 +63,8 @@ type Rescue struct {
 	MustReach gate.Position `json:"must_reach,omitzero"`
 	Traces    PrimaryTraces `json:"traces,omitzero"`
 
-	newerCopies string // only for the plan and its guard
+	// NewerCopies describes data with commits that the restore would lose. Only the plan and its guard need it, so it is not stored.
+	NewerCopies string `json:"-"`
 }
 
 // PrimaryTraces are the values in etcd of which at least one changes when a primary serves.
@@ -127,39 +128,4 @@ func refuseUsableData(d DataNode) error {
 	}
 	return cluster.Errorf(cluster.CodeConflict, "there is no primary now, and the data on %s %s: to discard that, give --to a time",
 		d.Name, finding)
-}
-
-// isRescue reports whether a new restore is a rescue. A restore to a time is none while the last primary can run it with all nodes.
-func (req request) isRescue() bool {
-	if _, err := DecideRescue(req.outage); err != nil || req.undo || req.leader != "" {
-		return false
-	}
-	ownerHasData := slices.ContainsFunc(req.outage.Nodes,
-		func(d DataNode) bool { return d.Name == req.gateOwner && d.Data == api.DataDirPresent })
-	return req.to.IsLatest() || !ownerHasData || slices.ContainsFunc(req.outage.Nodes, DataNode.isAbsent)
-}
-
-// checkKnownLoss refuses to restore "the latest state" if a later one is known. Any other target says itself what is given up.
-func (op operation) checkKnownLoss(isAllowed bool) error {
-	if isAllowed || !op.replaysRemainingWAL() || op.Rescue.newerCopies == "" {
-		return nil
-	}
-	return cluster.Errorf(cluster.CodeConflict, "the restore would lose commits: %s. See pgha status for a way to keep them, "+
-		"or give them up with --allow-data-loss", op.Rescue.newerCopies)
-}
-
-// needs reports whether the operation works on a data node.
-func (op operation) needs(name string) bool {
-	return op.Rescue == nil || !slices.Contains(op.Rescue.Absent, name)
-}
-
-// keepsFormerData reports whether the data that the restore moves aside may have the only copy of commits. It then never expires.
-func (op operation) keepsFormerData() bool {
-	return op.replaysRemainingWAL() && !op.Discard && !op.WasEmpty && slices.Contains(op.Rescue.MayBeNewer, op.Node)
-}
-
-// setTarget sets the operator's target. For a rescue, the latest state is whatever the archive reaches.
-func (op *operation) setTarget(t Target) {
-	t.ArchiveEnd = op.Rescue != nil && t.IsLatest()
-	op.To, op.Target = t.String(), t
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"pgha/internal/gate"
+	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/safety"
 	"pgha/tests/kit/wait"
@@ -36,18 +37,18 @@ func TestRescueReplaysRemainingWAL(t *testing.T) {
 	must.Succeed(t, os.Rename(control, control+".lost"))
 	defer func() { must.Succeed(t, os.Rename(control+".lost", control)) }()
 
-	plan := s.plan(t, Target{ArchiveEnd: true})
+	plan := planOfR(t, s, Target{ArchiveEnd: true})
 	reported := describeRepository(plan, nil)
 	new(ownWAL).addTo(ctx, &reported, remains)
 	if reported.Continued != reported.OwnWAL || reported.Continued.LSN <= reported.LSN {
 		t.Fatalf("the report lacks the remaining WAL: %+v", reported)
 	}
-	w := s.workspace()
-	beyond := operation{Rescue: &Rescue{MustReach: gate.Position{Timeline: 1, LSN: reported.Reach().LSN + 1}}}
-	if _, err := beyond.extendPlan(ctx, plan, w, remains, PrimaryTraces{}); err == nil {
+	w := workspaceOfR(s)
+	beyond := Rescue{MustReach: gate.Position{Timeline: 1, LSN: reported.Reach().LSN + 1}}
+	if _, err := beyond.extendPlan(ctx, plan, w, remains, PrimaryTraces{}, false); err == nil {
 		t.Error("the rescue gives up newer data")
 	}
-	plan, err := operation{Rescue: &Rescue{MustReach: reported.Reach()}}.extendPlan(ctx, plan, w, remains, PrimaryTraces{})
+	plan, err := Rescue{MustReach: reported.Reach()}.extendPlan(ctx, plan, w, remains, PrimaryTraces{}, false)
 	must.Succeed(t, err)
 	restored, err := w.replacementRecovery(remains, plan, progressHooks{}).recoverTo(ctx, plan)
 	must.Succeed(t, err)
@@ -56,8 +57,23 @@ func TestRescueReplaysRemainingWAL(t *testing.T) {
 	if err != nil || len(rows) != 3 {
 		safety.LostCommits.Errorf(t, "the restore has the orders %v: %v", rows, err)
 	}
-	archived := describeRepository(s.plan(t, Target{ArchiveEnd: true}), nil)
+	archived := describeRepository(planOfR(t, s, Target{ArchiveEnd: true}), nil)
 	if lastFile := reported.OwnWAL.LSN / plan.segmentSize * plan.segmentSize; archived.LSN != lastFile {
 		t.Errorf("the archive ends at %X, and the unfinished file begins at %X", archived.LSN, lastFile)
 	}
+}
+
+// workspaceOf returns a workspace next to the fixture's live data.
+func workspaceOfR(f *fixture) Workspace {
+	return Workspace{
+		Dir: filepath.Join(f.dir, "live.beside"), RunDir: filepath.Join(f.dir, "run"), BinDir: f.bin,
+		UID: int(f.user.Uid), GID: int(f.user.Gid), Command: f.command,
+	}
+}
+
+func planOfR(t *testing.T, f *fixture, to Target) recoveryPlan {
+	t.Helper()
+	plan, err := selector{segmentSize: pgbackrest.DefaultSegmentSize}.plan(t.Context(), f.repository, to)
+	must.Succeed(t, err)
+	return plan
 }

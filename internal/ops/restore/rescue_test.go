@@ -80,28 +80,6 @@ func TestDecideRescue(t *testing.T) {
 	}
 }
 
-func TestOnlyRescueIgnoresSilentNode(t *testing.T) {
-	for name, tc := range map[string]struct {
-		request
-		want step
-	}{
-		"latest":                    {request{}, stepBegin},
-		"a restore point":           {request{to: Target{Point: "p"}}, stepBegin},
-		"it still renews its lease": {request{leader: "n1"}, ""},
-		"an undo":                   {request{undo: true, restoreState: restoreState{Last: &operation{}}}, ""},
-	} {
-		tc.outage, tc.unreachable = outageOf(DataNode{}, emptyNode(1, 5)), []string{"n1"}
-		if got, err := decideStep(tc.request); got != tc.want {
-			t.Errorf("%s: got %q, %v", name, got, err)
-		}
-	}
-	interrupted := request{unreachable: []string{"n1"}}
-	interrupted.Current = &operation{Phase: phaseSwap, Rescue: &Rescue{Absent: []string{"n1"}}}
-	if got := decideInterrupted(interrupted, ""); got != stepResume {
-		t.Errorf("an interrupted rescue: %q", got)
-	}
-}
-
 // The backup is in file 2. Timeline 2 has the files 4 and 5.
 func TestDescribeRepository(t *testing.T) {
 	for _, size := range []uint64{1 << 20, 16 << 20, 64 << 20} {
@@ -115,7 +93,7 @@ func TestDescribeRepository(t *testing.T) {
 				}
 			}
 			first := pgbackrest.Segment{Timeline: 1, File: 2}
-			e := listOnlyEngine{
+			e := listOnlyRepository{
 				backups:  []pgbackrest.Backup{{Repo: 1, From: first, To: first, StopLSN: 2*size + 99, Archive: "15-1"}},
 				archives: map[string]pgbackrest.Archive{"15-1": stored},
 			}
@@ -162,38 +140,10 @@ func TestOutageIsReadFromReports(t *testing.T) {
 	}
 }
 
-func TestFormerDataWithNewerCommitsNeverExpires(t *testing.T) {
-	for newer, want := range map[string]string{"n1": "", "n2": "data.aside"} {
-		op := operation{Node: "n1", Aside: "data.aside", Rescue: &Rescue{MayBeNewer: []string{newer}}}
-		op.setTarget(Target{})
-		if fork, _ := op.forkTo(2); fork.Aside != want {
-			t.Errorf("%s may be newer, and %q expires", newer, fork.Aside)
-		}
-	}
-}
-
 func TestOnlyOwnWALIsReplayed(t *testing.T) {
 	for operation, want := range map[patroni.Operation]bool{"": true, "replay": true, patroni.OperationRestore: false} {
 		if got := hasOwnWAL(patroni.DataDirInfo{Unfinished: operation}); got != want {
 			t.Errorf("with the marker %q: %t", operation, got)
-		}
-	}
-}
-
-func TestKnownLossNeedsFlag(t *testing.T) {
-	newer, latest := &Rescue{newerCopies: "WAL that n1 lacks was in the data directory of n2"}, Target{ArchiveEnd: true}
-	for name, c := range map[string]struct {
-		op                   operation
-		isAllowed, isRefused bool
-	}{
-		"a newer copy":      {op: operation{Rescue: newer, Target: latest}, isRefused: true},
-		"with the flag":     {op: operation{Rescue: newer, Target: latest}, isAllowed: true},
-		"no newer copy":     {op: operation{Rescue: &Rescue{MayBeNewer: []string{"n2"}}, Target: latest}},
-		"an earlier target": {op: operation{Rescue: newer}},
-		"no rescue":         {},
-	} {
-		if err := c.op.checkKnownLoss(c.isAllowed); (err != nil) != c.isRefused {
-			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

@@ -58,8 +58,6 @@ func endOf(run pgdata.WALRemains) gate.Position {
 	return gate.Position{Timeline: run.Timeline, LSN: run.LSN}
 }
 
-func (op operation) replaysRemainingWAL() bool { return op.Rescue != nil && op.Target.ArchiveEnd }
-
 // findRemainingWAL returns the WAL in a data directory that continues a plan, and how far both get.
 func findRemainingWAL(ctx context.Context, plan recoveryPlan, dataDir string) (run pgdata.WALRemains, reach gate.Position, err error) {
 	archived := describeRepository(plan, nil).End()
@@ -85,31 +83,22 @@ func (r Rescue) checkPremises(reach gate.Position, traces PrimaryTraces) error {
 	return nil
 }
 
-// withRemainingWAL returns the plan of an operation, extended by the WAL that only this node's data directory has.
-func (m *Manager) withRemainingWAL(ctx context.Context, op operation, plan recoveryPlan) (recoveryPlan, error) {
-	if !op.replaysRemainingWAL() {
-		return plan, nil
-	}
-	l, err := m.n.Leadership(ctx)
-	if err != nil {
-		return plan, err
-	}
-	return op.extendPlan(ctx, plan, m.rebuildWorkspace(), m.n.Config.Postgres.DataDir, tracesOf(l))
-}
-
-func (op operation) extendPlan(ctx context.Context, plan recoveryPlan, w Workspace, dir string, now PrimaryTraces) (recoveryPlan, error) {
+// extendPlan adds to a plan the WAL that only the data directory dir has, and checks the rescue's premises against the present traces.
+// w is the workspace of the restore. If the restore overwrites dir, unreadable WAL there is always an error.
+func (r Rescue) extendPlan(ctx context.Context, plan recoveryPlan, w Workspace, dir string, now PrimaryTraces, overwrites bool,
+) (recoveryPlan, error) {
 	run, reach, err := findRemainingWAL(ctx, plan, dir)
-	if err != nil && (op.Discard || !reach.Reaches(op.Rescue.Reach) || ctx.Err() != nil) {
+	if err != nil && (overwrites || !reach.Reaches(r.Reach) || ctx.Err() != nil) {
 		return plan, fmt.Errorf("the remaining WAL in %s could not be read: repeat the command, or give --to a time: %w", dir, err)
 	}
-	if err := op.Rescue.checkPremises(reach, now); err != nil {
+	if err := r.checkPremises(reach, now); err != nil {
 		return plan, err
 	}
 	for i, c := range plan.candidates {
 		plan.candidates[i].walEnd = max(c.walEnd, run.LSN)
 	}
 	archiveFinishedFiles(ctx, plan, run)
-	plan.engine = walSupplier{plan.engine, run.Files, w}
+	plan.repository = walSupplier{plan.repository, run.Files, w}
 	return plan, nil
 }
 
@@ -121,7 +110,7 @@ func archiveFinishedFiles(ctx context.Context, plan recoveryPlan, run pgdata.WAL
 		finished = finished[:len(finished)-1]
 	}
 	for _, file := range finished {
-		if err := plan.engine.Push(ctx, file); err != nil {
+		if err := plan.repository.Push(ctx, file); err != nil {
 			return
 		}
 	}
@@ -129,14 +118,14 @@ func archiveFinishedFiles(ctx context.Context, plan recoveryPlan, run pgdata.WAL
 
 // walSupplier puts WAL files into each restored backup. PostgreSQL reads them where the archive ends.
 type walSupplier struct {
-	Engine
+	Repository
 	files []string
 	owner Workspace
 }
 
-// Restore implements [Engine].
+// Restore implements [Repository].
 func (s walSupplier) Restore(ctx context.Context, o pgbackrest.RestoreOptions, progress pgbackrest.Progress) error {
-	if err := s.Engine.Restore(ctx, o, progress); err != nil {
+	if err := s.Repository.Restore(ctx, o, progress); err != nil {
 		return err
 	}
 	target := cmp.Or(o.WALDir, filepath.Join(o.Dir, walDir))
@@ -149,26 +138,6 @@ func (s walSupplier) Restore(ctx context.Context, o pgbackrest.RestoreOptions, p
 		if err != nil {
 			return fmt.Errorf("copy the remaining WAL: %w", err)
 		}
-	}
-	return nil
-}
-
-// archiveBeforeOverwrite archives all remaining WAL of a rescue that can no longer be cancelled, and is about to overwrite it.
-func (m *Manager) archiveBeforeOverwrite(ctx context.Context, op operation) error {
-	dataDir := m.n.Config.Postgres.DataDir
-	if _, isDone, err := readMarker(dataDir, op.ID); err != nil || isDone || !op.replaysRemainingWAL() {
-		return err
-	}
-	plan, err := m.planOverwrite(ctx, op.Target)
-	if err != nil {
-		return asRefusal(err)
-	}
-	run, _, err := findRemainingWAL(ctx, plan, dataDir)
-	for i := 0; err == nil && i < len(run.Files); i++ {
-		err = plan.engine.Push(ctx, run.Files[i])
-	}
-	if err != nil {
-		return fmt.Errorf("the remaining WAL could not be archived, so nothing was overwritten: %w", asRefusal(err))
 	}
 	return nil
 }

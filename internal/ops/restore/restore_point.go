@@ -25,9 +25,6 @@ const KeyPoints = "restore-points"
 // maxPoints limits the recorded points. The oldest record is dropped first, but its point stays restorable.
 const maxPoints = 500
 
-// maxListedPoints limits the names in the warning about an unknown point.
-const maxListedPoints = 3
-
 // pointRecord is a restore point in etcd.
 type pointRecord struct {
 	api.Point
@@ -36,8 +33,8 @@ type pointRecord struct {
 }
 
 // findPoint returns the record of a restore point, or zero if unknown, for example if it was created directly in PostgreSQL.
-func (m *Manager) findPoint(ctx context.Context, name string) pointRecord {
-	points, _, err := readPoints(ctx, m.n)
+func findPoint(ctx context.Context, n *node.Node, name string) pointRecord {
+	points, _, err := readPoints(ctx, n)
 	i := slices.IndexFunc(points, func(p pointRecord) bool { return p.Name == name })
 	if err != nil || i < 0 {
 		return pointRecord{}
@@ -46,8 +43,8 @@ func (m *Manager) findPoint(ctx context.Context, name string) pointRecord {
 }
 
 // pointTime returns when a restore point was created, or zero if unknown.
-func (m *Manager) pointTime(ctx context.Context, name string) time.Time {
-	return m.findPoint(ctx, name).At
+func pointTime(ctx context.Context, n *node.Node, name string) time.Time {
+	return findPoint(ctx, n, name).At
 }
 
 func readPoints(ctx context.Context, n *node.Node) (points []pointRecord, rev int64, err error) {
@@ -168,4 +165,9 @@ func CreatePoint(ctx context.Context, n *node.Node, run *ops.Run, req api.PointR
 	run.Report("the restore point %q is archived. To restore to it: pgha restore --to %q", out.Name, pointPrefix+out.Name)
 	n.Event(api.EventOperation, m.Name, run.Actor(), "restore point %q", out.Name)
 	return out, nil
+}
+
+// pointOperation returns pgha backup point.
+func pointOperation() ops.Spec {
+	return ops.Implement(api.OpBackupPoint, ops.DataNode, planPoint, CreatePoint)
 }

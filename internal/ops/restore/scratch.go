@@ -1,14 +1,11 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -18,11 +15,7 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pace"
-	"pgha/internal/base/pgsession"
 	"pgha/internal/base/stall"
-	"pgha/internal/ops/restore/external"
-	"pgha/internal/pg/maintain"
-	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgtool"
 	"pgha/internal/pg/postgres"
 )
@@ -32,70 +25,6 @@ const (
 	scratchPort          = 5432
 	recoveryPollInterval = 200 * time.Millisecond
 )
-
-// Engine accesses a backup repository. [pgbackrest.Runner] implements it.
-type Engine interface {
-	Info(ctx context.Context) (pgbackrest.Info, error)
-	Archive(ctx context.Context, repo int, archive string) (pgbackrest.Archive, error)
-	Tablespaces(ctx context.Context, repo int, label string) ([]pgbackrest.Tablespace, error)
-	Restore(ctx context.Context, o pgbackrest.RestoreOptions, progress pgbackrest.Progress) error
-	Verify(ctx context.Context, repo int) error
-	Get(ctx context.Context, repo int, name, to string) error
-	GetFor(ctx context.Context, dataDir string, repo int, name, to string) error
-	Push(ctx context.Context, file string) error
-	StoreEvidence(ctx context.Context, e pgbackrest.Evidence) error
-}
-
-// Workspace holds the directories and environment of a single scratch server.
-type Workspace struct {
-	// Dir holds the data. It is on the live database's disk, which has the space.
-	Dir string
-	// RunDir holds the log and the socket directory, and belongs to root.
-	RunDir string
-	BinDir string // PostgreSQL binaries
-	// UID and GID identify the PostgreSQL user.
-	UID, GID int
-	// Command returns a command that runs as that user.
-	Command func(ctx context.Context, path string, args ...string) *exec.Cmd
-	// Settings are the cluster's current PostgreSQL settings.
-	Settings map[string]string
-
-	// existingData is a data directory outside Dir, or "" for a new copy from a repository.
-	existingData string
-	// highestTimeline is the highest timeline ID in use. A new timeline gets a higher ID.
-	highestTimeline uint32
-	// externalDirs hold the copy's tablespaces and WAL outside Dir.
-	externalDirs []string
-	// external describes the effect of the recovery on other systems.
-	external external.State
-}
-
-// SocketDir returns the socket directory, which only root and the PostgreSQL user can enter.
-func (w Workspace) SocketDir() string { return filepath.Join(w.RunDir, "socket") }
-
-func (w Workspace) dataDir() string {
-	return cmp.Or(w.existingData, filepath.Join(w.Dir, "data"))
-}
-func (w Workspace) tablespacesDir() string { return filepath.Join(w.Dir, "spaces") }
-func (w Workspace) logPath() string        { return filepath.Join(w.RunDir, "server.log") }
-
-// Clear kills all processes in the workspace, including orphans of a crashed daemon, and deletes its directories.
-func (w Workspace) Clear(ctx context.Context) error {
-	if err := pgtool.KillAllIn(ctx, w.dataDir()); err != nil {
-		return err
-	}
-	if w.existingData == "" { // a half-deleted copy must not count as restored
-		if err := fsx.RemoveDurably(filepath.Join(w.dataDir(), markerFile)); err != nil {
-			return fmt.Errorf("remove the temporary instance: %w", err)
-		}
-	}
-	for _, dir := range append([]string{w.Dir, w.RunDir}, w.externalDirs...) {
-		if err := fsx.RemoveAll(dir); err != nil {
-			return fmt.Errorf("remove the temporary instance: %w", err)
-		}
-	}
-	return nil
-}
 
 // scratchServer is a temporary PostgreSQL server on restored data.
 type scratchServer struct {
@@ -110,93 +39,6 @@ type scratchServer struct {
 func (s *scratchServer) kill() {
 	s.cancel()
 	<-s.exited
-}
-
-// progressHooks receive the copied fraction, and then the name of each replayed WAL file.
-type progressHooks struct {
-	copied   pgbackrest.Progress
-	replayed func(file string)
-	retrying func(reason string) // needed only by a recovery with retries
-	// copying is called before each backup is copied; it may be nil.
-	copying func(context.Context, Workspace, candidate) error
-}
-
-// restoreScratch restores the plan's target into a server that is thrown away after use. A failure leaves nothing behind.
-func (w Workspace) restoreScratch(ctx context.Context, plan recoveryPlan, readOnly bool, hooks progressHooks) (recovered, error) {
-	r := recovery{Workspace: w, readOnly: readOnly, background: true, besideLive: true, hooks: hooks}
-	r.layout = func(ctx context.Context, _ candidate, opts *pgbackrest.RestoreOptions) error {
-		opts.TablespaceDir = w.tablespacesDir()
-		return w.recreate(ctx, w.Dir, w.dataDir(), w.tablespacesDir())
-	}
-	out, err := r.recoverTo(ctx, plan)
-	if err != nil {
-		return out, errors.Join(err, w.Clear(context.WithoutCancel(ctx)))
-	}
-	// pg_dump fails on a broken unlogged sequence. If the repair fails, the other restored data is still useful.
-	_, _ = maintain.NewSequenceRepair(pgsession.Local{SocketDir: w.SocketDir(), Port: scratchPort, User: "postgres"}).Run(ctx)
-	return out, nil
-}
-
-// recreate deletes an earlier attempt and creates empty directories.
-func (w Workspace) recreate(ctx context.Context, dirs ...string) error {
-	err := cmp.Or(w.Clear(ctx), w.makeParents())
-	for i := 0; err == nil && i < len(dirs); i++ {
-		err = w.mkdir(dirs[i])
-	}
-	return err
-}
-
-// mkdir creates a directory for PostgreSQL's user.
-func (w Workspace) mkdir(dir string) error {
-	create := fsx.NewDir
-	if slices.Contains(w.externalDirs, dir) { // the path comes from a link in the data directory
-		create = fsx.ChosenBy(w.UID).NewDir
-	}
-	if err := create(dir, 0o700, w.UID, w.GID); err != nil {
-		return fmt.Errorf("create a directory for the temporary instance: %w", err)
-	}
-	return nil
-}
-
-// serverSettings returns the settings of a recovering server, and creates its socket directory. The backup's own
-// configuration is ignored: it names other paths and claims all of the host's memory.
-func (w Workspace) serverSettings(ctx context.Context, durable, readOnly bool) (map[string]string, error) {
-	control, err := w.tools().ReadControl(ctx, w.dataDir())
-	if err != nil {
-		return nil, err
-	}
-	preload, err := w.runTool(ctx, "postgres", "-D", w.dataDir(), "-C", "shared_preload_libraries")
-	if err != nil {
-		return nil, err
-	}
-	// The WAL may have records of a library that was added after the backup.
-	preload = stripJobLibraries(preload + "," + w.Settings["shared_preload_libraries"])
-	set := scratchSettings(control, preload, readOnly)
-	if durable {
-		set = durableSettings(control, preload)
-	}
-	raisePreparedLimit(set, w.Settings)
-	if err := fsx.MakeDir(w.RunDir, 0o711, fsx.KeepOwner, fsx.KeepOwner); err != nil {
-		return nil, err
-	}
-	if err := errors.Join(fsx.RemoveAll(w.SocketDir()), w.mkdir(w.SocketDir())); err != nil {
-		return nil, err
-	}
-	hba := filepath.Join(w.RunDir, "pg_hba.conf")
-	// Only root and the data's owner can enter the socket directory.
-	if err := fsx.WriteFile(hba, []byte("local all all trust\n"), 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
-		return nil, err
-	}
-	set["hba_file"], set["unix_socket_directories"] = hba, w.SocketDir()
-	return set, nil
-}
-
-func (w Workspace) tools() pgtool.Tools { return pgtool.Tools{BinDir: w.BinDir, Command: w.Command} }
-
-// runTool runs a PostgreSQL binary and returns its standard output.
-func (w Workspace) runTool(ctx context.Context, program string, args ...string) (string, error) {
-	out, err := w.tools().Run(ctx, program, args...)
-	return out.Stdout, err
 }
 
 // start starts the server. background lowers its priority, for restores without an outage. The server outlives ctx; stop it with
@@ -294,25 +136,6 @@ func (s *scratchServer) connect(ctx context.Context, database string) (*pgx.Conn
 	}
 	c.Database = database
 	return pgx.ConnectConfig(ctx, c)
-}
-
-// logTailBytes is enough for PostgreSQL's final messages.
-const logTailBytes = 32 << 10
-
-// readLogTail returns the end of the server log, or "" if there is none.
-func (w Workspace) readLogTail() string {
-	f, err := fsx.Open(w.logPath())
-	if err != nil {
-		return ""
-	}
-	defer func() { _ = f.Close() }()
-	st, err := f.Stat()
-	if err != nil {
-		return ""
-	}
-	text := make([]byte, min(st.Size(), logTailBytes))
-	n, _ := f.ReadAt(text, st.Size()-int64(len(text)))
-	return string(text[:n])
 }
 
 // destroy kills the server and deletes its workspace.

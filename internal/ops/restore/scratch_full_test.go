@@ -20,8 +20,8 @@ import (
 // The copy is interrupted once by its caller and once by the next daemon.
 func TestInterruptedCopyIsCleanedUp(t *testing.T) {
 	s := newFixture(t)
-	must.Succeed(t, s.engine.Backup(t.Context(), 1, true, nil))
-	p := s.workspace()
+	must.Succeed(t, s.repository.Backup(t.Context(), 1, true, nil))
+	p := workspaceOfE(s)
 	interrupted := errors.New("interrupted")
 	for name, interrupt := range map[string]func(context.CancelCauseFunc){
 		"by who has asked": func(cancel context.CancelCauseFunc) { cancel(interrupted) },
@@ -34,7 +34,7 @@ func TestInterruptedCopyIsCleanedUp(t *testing.T) {
 	} {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		started := false
-		_, err := p.restoreScratch(ctx, s.plan(t, Latest()), false, progressHooks{copied: func(float64) {
+		_, err := p.restoreScratch(ctx, planOfE(t, s, Latest()), false, progressHooks{copied: func(float64) {
 			if !started {
 				started = true
 				interrupt(cancel)
@@ -69,8 +69,8 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 	execSQL(t, s.live, "CREATE TABLESPACE fast LOCATION '"+tablespace+"'")
 	execSQL(t, s.live, "CREATE TABLE orders (id int PRIMARY KEY) TABLESPACE fast")
 	execSQL(t, s.live, "INSERT INTO orders SELECT generate_series(1, 100)")
-	must.Succeed(t, s.engine.Backup(ctx, 1, true, nil))
-	info, err := s.engine.Info(ctx)
+	must.Succeed(t, s.repository.Backup(ctx, 1, true, nil))
+	info, err := s.repository.Info(ctx)
 	must.Succeed(t, err)
 	backup := info.Backups[0]
 	for time.Now().Before(restorableFrom(backup)) {
@@ -92,11 +92,11 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 		execSQL(t, s.live, "CREATE TABLE more"+fmt.Sprint(i)+" ()")
 	}
 
-	p := s.workspace()
+	p := workspaceOfE(s)
 	const rows = "SELECT count(*)::text || ' ' || max(id) FROM orders"
 	for name, to := range map[string]Target{"a time": {At: before}, "a point": {Point: `Ann's \2027`}} {
 		var copied float64
-		side, err := p.restoreScratch(ctx, s.plan(t, to), true, progressHooks{copied: func(done float64) { copied = done }})
+		side, err := p.restoreScratch(ctx, planOfE(t, s, to), true, progressHooks{copied: func(done float64) { copied = done }})
 		must.Succeed(t, err)
 		conn, err := side.connect(ctx, "postgres")
 		must.Succeed(t, err)
@@ -128,17 +128,17 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 	}
 
 	var unreached targetNotReachedError
-	_, err = p.restoreScratch(ctx, s.plan(t, Target{At: time.Now()}), true, progressHooks{})
+	_, err = p.restoreScratch(ctx, planOfE(t, s, Target{At: time.Now()}), true, progressHooks{})
 	if !errors.As(err, &unreached) || unreached.lastCommit.Before(before) {
 		t.Errorf("a target after the last commit: %v, %v", err, unreached.lastCommit)
 	}
 	assertCleanedUp(t, "a target that was not reached", p)
 	// A time just before the reported last commit must be reachable.
-	side, err := p.restoreScratch(ctx, s.plan(t, Target{At: unreached.lastCommit.Add(-time.Microsecond)}), true, progressHooks{})
+	side, err := p.restoreScratch(ctx, planOfE(t, s, Target{At: unreached.lastCommit.Add(-time.Microsecond)}), true, progressHooks{})
 	must.Succeed(t, err)
 
 	// After a crash, the next daemon must clean up without a handle to the server.
-	must.Succeed(t, s.workspace().Clear(ctx))
+	must.Succeed(t, workspaceOfE(s).Clear(ctx))
 	assertCleanedUp(t, "after a crash", p)
 	<-side.exited
 	side.cancel()
@@ -148,7 +148,7 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 	execSQL(t, s.live, "CREATE TABLESPACE slow LOCATION '"+slow+"'")
 	execSQL(t, s.live, "CREATE TABLE parcels (id int) TABLESPACE slow")
 	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
-	if _, err = p.restoreScratch(ctx, s.plan(t, Latest()), true, progressHooks{}); !errors.As(err, new(lateTablespaceError)) ||
+	if _, err = p.restoreScratch(ctx, planOfE(t, s, Latest()), true, progressHooks{}); !errors.As(err, new(lateTablespaceError)) ||
 		!strings.Contains(err.Error(), "the tablespace in "+slow+" was created after the backup") {
 		t.Errorf("a tablespace of the living database is written to: %v", err)
 	}

@@ -51,7 +51,7 @@ type candidate struct {
 
 // recoveryPlan lists the candidates for a target, best first.
 type recoveryPlan struct {
-	engine     Engine
+	repository Repository
 	to         Target
 	pointTime  time.Time
 	candidates []candidate
@@ -70,7 +70,7 @@ type recoveryPlan struct {
 
 func (p recoveryPlan) first() candidate { return p.candidates[0] }
 
-// restoreOptions returns pgBackRest's options. They omit the target: see [Target.settings].
+// restoreOptions returns pgBackRest's options. They omit the target: PostgreSQL gets it on its command line.
 func (c candidate) restoreOptions() pgbackrest.RestoreOptions {
 	return pgbackrest.RestoreOptions{
 		Repo: c.Repo, Backup: c.Label, Timeline: c.timeline, CurrentTimeline: c.timeline == c.From.Timeline && c.timeline == c.To.Timeline,
@@ -88,8 +88,8 @@ type archive struct {
 }
 
 // plan lists the repositories and chooses the candidates for a target, or refuses it with the reason.
-func (s selector) plan(ctx context.Context, e Engine, t Target) (recoveryPlan, error) {
-	p := recoveryPlan{engine: e, to: t, pointTime: s.pointTime, clock: s.clock, misdatedBy: s.misdatedBy, recorder: s.recorder}
+func (s selector) plan(ctx context.Context, e Repository, t Target) (recoveryPlan, error) {
+	p := recoveryPlan{repository: e, to: t, pointTime: s.pointTime, clock: s.clock, misdatedBy: s.misdatedBy, recorder: s.recorder}
 	info, err := e.Info(ctx)
 	if err != nil {
 		return p, err
@@ -118,7 +118,7 @@ func (s selector) plan(ctx context.Context, e Engine, t Target) (recoveryPlan, e
 }
 
 // list reads the archives that lead to a time. The error is that of the first unreadable repository.
-func (s selector) list(ctx context.Context, e Engine, info pgbackrest.Info, at time.Time) (out []*archive, unreadable error) {
+func (s selector) list(ctx context.Context, e Repository, info pgbackrest.Info, at time.Time) (out []*archive, unreadable error) {
 	byName := map[string]*archive{}
 	for _, repo := range info.Repos {
 		backups := slices.DeleteFunc(slices.Clone(info.Backups), func(b pgbackrest.Backup) bool { return b.Repo != repo.Number })
@@ -339,4 +339,15 @@ func decideArchive(backups []pgbackrest.Backup, at, changed time.Time) (archive 
 		}
 	}
 	return base.Archive, base.Archive != last.Archive || changed.After(last.Stop)
+}
+
+// onlyRepo returns the backup's repository, or 0 if the recovery may need WAL that only another one has.
+func (c candidate) onlyRepo() int {
+	own := c.source.byRepo[c.Repo].Segments
+	for file := range c.archived {
+		if _, found := own[file]; !found && !segmentBefore(file, c.From) {
+			return 0
+		}
+	}
+	return c.Repo
 }

@@ -101,7 +101,7 @@ func TestSelection(t *testing.T) {
 		if tc.to != "" {
 			to.At = at(tc.to)
 		}
-		plan, err := s.plan(t.Context(), listOnlyEngine{backups: s.backups, archives: map[string]pgbackrest.Archive{"15-1": s.Archive}}, to)
+		plan, err := s.plan(t.Context(), listOnlyRepository{backups: s.backups, archives: map[string]pgbackrest.Archive{"15-1": s.Archive}}, to)
 		if tc.refusal != "" {
 			if err == nil || !strings.Contains(err.Error(), tc.refusal) {
 				t.Errorf("%s: got %v, want a refusal with %q", tc.name, err, tc.refusal)

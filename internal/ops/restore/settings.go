@@ -1,19 +1,17 @@
 package restore
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
-	"pgha/internal/model/cluster"
-	"pgha/internal/pg/pgbackrest"
+	"pgha/internal/base/fsx"
 	"pgha/internal/pg/pgtool"
 )
 
@@ -113,80 +111,35 @@ func settingArgs(set map[string]string) (args []string) {
 	return args
 }
 
-// targetNotReachedError means that the WAL ends before the recovery target.
-type targetNotReachedError struct{ lastCommit time.Time } // zero if there is no commit
-
-// Error implements error.
-func (e targetNotReachedError) Error() string {
-	return "the archived WAL ends before the recovery target"
-}
-
-// walFetchError means that the repository failed before the server reached its target. The replay can resume.
-type walFetchError struct {
-	error
-	reason, file string
-}
-
-func (e walFetchError) Unwrap() error { return e.error }
-
-var (
-	fatalRE       = regexp.MustCompile(`(?m)(?:FATAL|PANIC):  (.*)$`)
-	lastCommitRE  = regexp.MustCompile(`last completed transaction was at log time (\S+ \S+)`)
-	fetchFailedRE = regexp.MustCompile(`FATAL:  could not restore file "([^"]+)" from archive`)
-	replayedRE    = regexp.MustCompile(`restored log file "([0-9A-F]{24})" from archive`)
-)
-
-// exitErrorFromLog returns the reason why a server exited before its target.
-func exitErrorFromLog(log string) error {
-	if strings.Contains(log, "recovery ended before configured recovery target was reached") {
-		return targetNotReachedError{lastCommitFromLog(log)}
+// serverSettings returns the settings of a recovering server, and creates its socket directory. The backup's own
+// configuration is ignored: it names other paths and claims all of the host's memory.
+func (w Workspace) serverSettings(ctx context.Context, durable, readOnly bool) (map[string]string, error) {
+	control, err := w.tools().ReadControl(ctx, w.dataDir())
+	if err != nil {
+		return nil, err
 	}
-	if err := detectLateTablespace(log); err != nil {
-		return err
+	preload, err := w.runTool(ctx, "postgres", "-D", w.dataDir(), "-C", "shared_preload_libraries")
+	if err != nil {
+		return nil, err
 	}
-	if m := fetchFailedRE.FindStringSubmatch(log); m != nil {
-		reason := pgbackrest.ArchiveGetError(log)
-		if reason == nil {
-			reason = errors.New("pgBackRest reported no reason")
-		}
-		text := fmt.Sprintf("the replay stopped at the WAL file %s, which cannot be fetched from the repository: %s", m[1], reason)
-		return walFetchError{cluster.Errorf(cluster.CodeUnavailable,
-			"%s. Repeat the command when the file is available; if only that file is damaged, choose a time before it", text), text, m[1]}
+	// The WAL may have records of a library that was added after the backup.
+	preload = stripJobLibraries(preload + "," + w.Settings["shared_preload_libraries"])
+	set := scratchSettings(control, preload, readOnly)
+	if durable {
+		set = durableSettings(control, preload)
 	}
-	all := slices.DeleteFunc(fatalRE.FindAllStringSubmatch(log, -1), func(m []string) bool {
-		return strings.HasPrefix(m[1], "the database system is ") // the answer to pgha's own connection attempts
-	})
-	if len(all) == 0 {
-		lines := strings.Split(strings.TrimSpace(log), "\n")
-		return fmt.Errorf("the temporary instance exited unexpectedly: %s", lines[len(lines)-1])
+	raisePreparedLimit(set, w.Settings)
+	if err := fsx.MakeDir(w.RunDir, 0o711, fsx.KeepOwner, fsx.KeepOwner); err != nil {
+		return nil, err
 	}
-	reason := all[0][1] // later errors are consequences
-	if strings.Contains(reason, "could not access file") || strings.Contains(reason, "could not load library") {
-		return fmt.Errorf("the temporary instance does not start: %s: install the package that has this library on this host too", reason)
+	if err := errors.Join(fsx.RemoveAll(w.SocketDir()), w.mkdir(w.SocketDir())); err != nil {
+		return nil, err
 	}
-	return damagedBackupError{fmt.Errorf("the temporary instance does not start: %s", reason)}
-}
-
-// lastCommitFromLog returns the time of the last replayed commit, or zero if it is not logged.
-func lastCommitFromLog(log string) time.Time { return logTime(lastCommitRE, log) }
-
-// logTime parses the time that a pattern captures in the log; zero if there is none.
-func logTime(pattern *regexp.Regexp, log string) time.Time {
-	if m := pattern.FindStringSubmatch(log); m != nil {
-		for _, zone := range []string{"-07", "-07:00"} {
-			if at, err := time.Parse("2006-01-02 15:04:05.999999"+zone, m[1]); err == nil {
-				return at.UTC()
-			}
-		}
+	hba := filepath.Join(w.RunDir, "pg_hba.conf")
+	// Only root and the data's owner can enter the socket directory.
+	if err := fsx.WriteFile(hba, []byte("local all all trust\n"), 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
+		return nil, err
 	}
-	return time.Time{}
-}
-
-// lastReplayed returns the last replayed WAL file in the log, or "".
-func lastReplayed(log string) string {
-	all := replayedRE.FindAllStringSubmatch(log, -1)
-	if len(all) == 0 {
-		return ""
-	}
-	return all[len(all)-1][1]
+	set["hba_file"], set["unix_socket_directories"] = hba, w.SocketDir()
+	return set, nil
 }

@@ -28,8 +28,8 @@ var errEndOfWAL = errors.New("the WAL ends")
 
 // archivedWAL reads the WAL that leads to a candidate's timeline, one file at a time.
 type archivedWAL struct {
-	engine Engine
-	from   candidate
+	repository Repository
+	from       candidate
 	// dataDir has a pg_control of the same database, and holds the fetched file.
 	dataDir string
 	size    uint64
@@ -40,7 +40,7 @@ type archivedWAL struct {
 }
 
 func (p recoveryPlan) openWAL(c candidate, dataDir string) *archivedWAL {
-	w := &archivedWAL{engine: p.engine, from: c, dataDir: dataDir, size: p.segmentSize, oldest: c.Backup}
+	w := &archivedWAL{repository: p.repository, from: c, dataDir: dataDir, size: p.segmentSize, oldest: c.Backup}
 	w.files = c.source.filesOn(c.timeline, w.size)
 	for _, other := range slices.Concat(p.candidates, p.rivals) {
 		if other.source == c.source && other.timeline == c.timeline && other.StopLSN < w.oldest.StopLSN {
@@ -48,12 +48,6 @@ func (p recoveryPlan) openWAL(c candidate, dataDir string) *archivedWAL {
 		}
 	}
 	return w
-}
-
-func (a *archive) filesOn(timeline uint32, size uint64) archivedFiles {
-	files := archivedFiles{}
-	files.add(nil, 0, a.Archive, timeline, size, time.Time{})
-	return files
 }
 
 // path has a prefix that backups and rewinds skip, in case a crash leaves the file behind.
@@ -67,7 +61,7 @@ func (w *archivedWAL) fetch(ctx context.Context, repo int, file pgbackrest.Segme
 	}
 	w.close()
 	w.fetched = pgbackrest.Segment{}
-	err := w.engine.GetFor(ctx, w.dataDir, repo, file.String(), w.path())
+	err := w.repository.GetFor(ctx, w.dataDir, repo, file.String(), w.path())
 	if err == nil {
 		w.fetched = file
 	}
@@ -229,61 +223,4 @@ func (p recoveryPlan) findStop(ctx context.Context, c candidate, dataDir string)
 		return found, laterBackupError{p.refuseClock(offers), position}
 	}
 	return found, nil
-}
-
-// describeStop returns the warnings about a stop.
-func describeStop(found locate.Result) (warning string) {
-	if found.Stepped {
-		warning = "the primary's clock was wrong for a while, so the restore went by the position of that time, " +
-			formatLSN(found.Stops[0].Position)
-	}
-	if found.Ahead > 0 {
-		warning = joinWarnings(warning, fmt.Sprintf("the primary's clock was about %s ahead of the repository's at that time: "+
-			"if the primary's was wrong, this state is that much older than you asked for", found.Ahead.Round(time.Minute)))
-	}
-	if found.Unreadable != nil {
-		warning = joinWarnings(warning, "the check for a stepped clock is incomplete: "+found.Unreadable.Error())
-	}
-	return warning
-}
-
-// replayToTime replays a fresh copy up to the plan's time.
-func (r *recovery) replayToTime(ctx context.Context, plan recoveryPlan, c candidate) (*scratchServer, error) {
-	found, err := plan.findStop(ctx, c, r.dataDir())
-	if err != nil {
-		return nil, err
-	}
-	r.stopWarning = describeStop(found)
-	stop := found.Stops[0]
-	if !found.Floor {
-		return r.replayToPosition(ctx, c, stop.Position)
-	}
-	// PostgreSQL may get WAL that the search did not, and reaches the time when it sees a later commit.
-	s, err := r.replay(ctx, c.timeline, plan.to.settings())
-	if unreached, ok := errors.AsType[targetNotReachedError](err); ok && c.abandoned {
-		if s, err = r.replay(ctx, c.timeline, nil); err == nil {
-			s.lastCommit = unreached.lastCommit
-		}
-	}
-	if err != nil {
-		return nil, err
-	}
-	_, end, err := s.newTimeline(ctx)
-	unproven := found.Unreadable != nil && logTime(stoppedBeforeRE, s.readLogTail()).Sub(plan.to.At) > locate.MaxPause
-	if err == nil && end >= stop.Position && !unproven {
-		return s, nil
-	}
-	s.kill() // it has stopped at the commit of a fast clock
-	switch {
-	case err != nil:
-		return nil, err
-	case found.Unreadable != nil:
-		return nil, cluster.Errorf(cluster.CodeUnavailable, "%s. Repeat the command when the file is available", r.stopWarning)
-	case !c.abandoned:
-		return nil, targetNotReachedError{stop.Last}
-	}
-	if err := r.copyBackup(ctx, plan.engine, c); err != nil {
-		return nil, err
-	}
-	return r.replayToPosition(ctx, c, stop.Position)
 }

@@ -14,13 +14,13 @@ func TestRestoreWithMisdatedBackups(t *testing.T) {
 	f := newClockFixture(t)
 	before := f.execAt(t, 0, "INSERT INTO orders VALUES (1)")
 	f.execAt(t, 0, "DELETE FROM orders")
-	must.Succeed(t, f.engine.Backup(t.Context(), 1, false, nil))
+	must.Succeed(t, f.repository.Backup(t.Context(), 1, false, nil))
 	must.Succeed(t, switchAndArchiveWAL(t.Context(), f.live))
 
 	// As if a slow clock had dated the second backup before the target.
-	plan := f.plan(t, Latest())
+	plan := planOfE(t, f.fixture, Latest())
 	plan.to = before
-	got, err := f.workspace().restoreScratch(t.Context(), plan, true, progressHooks{})
+	got, err := workspaceOfE(f.fixture).restoreScratch(t.Context(), plan, true, progressHooks{})
 	must.Succeed(t, err)
 	rows, err := got.queryColumn(t.Context(), ordersSQL)
 	must.Succeed(t, got.destroy(t.Context()))
@@ -42,32 +42,18 @@ func TestRestoreLongAfterFastClock(t *testing.T) {
 	f.execAt(t, 0, "DROP DATABASE shop", "INSERT INTO orders VALUES (3)")
 	must.Succeed(t, switchAndArchiveWAL(t.Context(), f.live))
 	const query = "SELECT datname::text FROM pg_database WHERE datname = 'shop' AND datconnlimit = -1 UNION " + ordersSQL
-	f.checkRestore(t, to, query, "1 2 shop")
+	checkRestore(t, f.fixture, to, query, "1 2 shop")
 
-	plan := f.plan(t, f.now(t))
-	if _, err := f.workspace().restoreScratch(t.Context(), plan, true, progressHooks{}); !errors.As(err, new(targetNotReachedError)) {
+	plan := planOfE(t, f.fixture, f.now(t))
+	if _, err := workspaceOfE(f.fixture).restoreScratch(t.Context(), plan, true, progressHooks{}); !errors.As(err, new(targetNotReachedError)) {
 		t.Fatalf("a time after the last commit: %v", err)
 	}
 	plan.candidates[0].abandoned = true
-	got, err := f.workspace().restoreScratch(t.Context(), plan, true, progressHooks{})
+	got, err := workspaceOfE(f.fixture).restoreScratch(t.Context(), plan, true, progressHooks{})
 	must.Succeed(t, err)
 	rows, err := got.queryColumn(t.Context(), ordersSQL)
 	must.Succeed(t, got.destroy(t.Context()))
 	if err != nil || len(rows) != 3 {
 		t.Errorf("the end of an abandoned timeline has %q (%v)", rows, err)
-	}
-}
-
-func TestWriteCountWithSlowClock(t *testing.T) {
-	f := newClockFixture(t)
-	must.Succeed(t, writeHeartbeat(t.Context(), f.live))
-	to := f.now(t)
-	f.execAt(t, 0, heartbeatSQL, "INSERT INTO orders VALUES (1)")
-	f.execAt(t, -time.Hour, "INSERT INTO orders VALUES (2)", heartbeatSQL)
-	if count := countWritesSince(t.Context(), f.live, to.At); count != 2 {
-		t.Errorf("%d transactions are counted", count)
-	}
-	if count := countWritesSince(t.Context(), f.live, to.At.Add(-30*time.Minute)); count >= 0 {
-		t.Errorf("%d transactions are counted from a misdated heartbeat", count)
 	}
 }

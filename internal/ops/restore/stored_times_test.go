@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"pgha/internal/model/clocks"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -73,7 +72,7 @@ func TestSelectionWithWrongClocks(t *testing.T) {
 		var plan recoveryPlan
 		to, err := parseTarget(tc.to, at("23:00"), time.UTC)
 		if err == nil {
-			engine := listOnlyEngine{backups: s.backups, archives: map[string]pgbackrest.Archive{"15-1": s.Archive}}
+			engine := listOnlyRepository{backups: s.backups, archives: map[string]pgbackrest.Archive{"15-1": s.Archive}}
 			plan, err = s.plan(t.Context(), engine, to)
 		}
 		missing, isUnarchived := errors.AsType[unarchivedError](err)
@@ -93,26 +92,4 @@ func listCandidates(all []candidate) (text string) {
 		text += fmt.Sprintf("%s/%d ", c.Label, c.timeline)
 	}
 	return text
-}
-
-func TestDecideFormerAge(t *testing.T) {
-	const day = 24 * time.Hour
-	for _, tc := range []struct {
-		name                           string
-		state                          clocks.State
-		byDate, atFirst, watched, want time.Duration
-	}{
-		{"the majority confirms the date", clocks.Confirmed, 8 * day, 8 * day, 0, 8 * day},
-		{"a wrong clock", clocks.Wrong, 21 * day, 20 * day, day, day},
-		{"a disputed clock", clocks.Disputed, 21 * day, 20 * day, day, day},
-		{"a single clock is stepped", clocks.Unconfirmed, 22 * day, day, day, 2 * day},
-		{"a single host has just started", clocks.Unconfirmed, 20 * day, 20 * day, time.Minute, time.Minute},
-		{"and its clock was corrected", clocks.Unconfirmed, 2 * day, 20 * day, day, 2 * day},
-		{"a single host that was restarted", clocks.Unconfirmed, 7 * day, 6 * day, day, 7 * day},
-		{"a date in the future", clocks.Confirmed, -300 * day, -307 * day, 7 * day, 7 * day},
-	} {
-		if got := decideFormerAge(tc.byDate, tc.atFirst, tc.watched, clocks.Verdict{State: tc.state}); got != tc.want {
-			t.Errorf("%s: got %s, want %s", tc.name, got, tc.want)
-		}
-	}
 }

@@ -10,20 +10,19 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/node"
-	"pgha/internal/pg/patroni"
 )
 
 // swap moves this node's data aside and puts the restored data in its place. PostgreSQL must be stopped. It resumes after an interruption.
-func (m *Manager) swap(ctx context.Context, _ node.None) (out Result, err error) {
-	op, err := m.assignedOperation(ctx, func(op operation) bool { return op.Phase == phaseSwap })
+func (r *replacer) swap(ctx context.Context, _ node.None) (out Result, err error) {
+	op, err := r.assignedOperation(ctx, func(op operation) bool { return op.Phase == phaseSwap })
 	if err != nil {
 		return out, err
 	}
-	if m.deps.IsDatabaseRunning() {
-		return out, fmt.Errorf("PostgreSQL is still running on %s", m.n.Config.Name)
+	if r.postgres.IsDatabaseRunning() {
+		return out, fmt.Errorf("PostgreSQL is still running on %s", r.n.Config.Name)
 	}
-	data, aside := filepath.Clean(m.n.Config.Postgres.DataDir), m.asidePath(op)
-	restored, former := m.rebuildWorkspace().dataDir(), aside
+	data, aside := filepath.Clean(r.n.Config.Postgres.DataDir), asidePath(r.n, op)
+	restored, former := rebuildWorkspace(r.n, r.disk).dataDir(), aside
 	if op.Undo && !op.FromRepo {
 		restored, former = aside, aside+".former"
 		err = hideLinkedDirs(data, restored)
@@ -45,7 +44,7 @@ func (m *Manager) swap(ctx context.Context, _ node.None) (out Result, err error)
 			return out, err
 		}
 	}
-	return out, m.rebuildWorkspace().Clear(ctx)
+	return out, rebuildWorkspace(r.n, r.disk).Clear(ctx)
 }
 
 // swapDirs moves data to former and restored to data. It is idempotent, because the marker identifies the restored data.
@@ -68,20 +67,4 @@ func swapDirs(data, restored, former, id string) (Result, error) {
 		return m.Result, err
 	}
 	return m.Result, moveDir(restored, data)
-}
-
-// moveDir renames a data directory durably, and fails if the destination exists.
-func moveDir(from, to string) error { return moveDirWith(patroni.MoveDataDir, from, to) }
-
-func moveDirWith(rename func(from, to string) error, from, to string) error {
-	if _, err := os.Lstat(from); err != nil {
-		return fmt.Errorf("move data: %w", err)
-	}
-	if _, err := os.Lstat(to); !errors.Is(err, fs.ErrNotExist) {
-		return errors.Join(err, fmt.Errorf("%s is in the way of %s: move it elsewhere, and repeat", to, from))
-	}
-	if err := rename(from, to); err != nil {
-		return fmt.Errorf("move data: %w", err)
-	}
-	return errors.Join(fsx.SyncDir(filepath.Dir(from)), fsx.SyncDir(filepath.Dir(to)))
 }

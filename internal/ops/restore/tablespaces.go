@@ -1,16 +1,18 @@
 package restore
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/model/cluster"
+	"pgha/internal/pg/pgbackrest"
 )
-
-const tablespaceLinkDir = "pg_tblspc"
 
 // lockTablespaces keeps a recovering server out of the live tablespaces. After replaying CREATE TABLESPACE, the server would
 // write old pages to the live location. If it cannot create the link, it exits without changes.
@@ -54,11 +56,6 @@ func (w Workspace) chmodLinkDir(mode os.FileMode) error {
 var lateTablespaceRE = regexp.MustCompile(`FATAL:  could not create symbolic link "` + tablespaceLinkDir +
 	`/[^\n]*\n(?:.*CONTEXT:  .* for Tablespace/CREATE: \d+ "(.*)")?`)
 
-// lateTablespaceError means that a tablespace was created after the newest backup. The next backup will include it.
-type lateTablespaceError struct{ error }
-
-func (e lateTablespaceError) Unwrap() error { return e.error }
-
 // detectLateTablespace returns a [lateTablespaceError] if the log shows that the server exited for that reason, or nil.
 func detectLateTablespace(log string) error {
 	m := lateTablespaceRE.FindStringSubmatch(log)
@@ -69,4 +66,57 @@ func detectLateTablespace(log string) error {
 		"the tablespace in %s was created after the backup, and its directory belongs to the live database: "+
 			"restore this time on another host (pgha help staging-copy), "+
 			"choose a time before the tablespace, or run pgha backup now and choose a time after that backup", m[1])}
+}
+
+// backupLinkedDirs returns the backup's linked directories, at their current locations if data has them. It fails if a tablespace's
+// base directory is missing.
+func backupLinkedDirs(ctx context.Context, c candidate, e Repository, data string) ([]linkedDir, error) {
+	dirs, err := listLinkedDirs(data)
+	if err != nil {
+		return nil, err
+	}
+	tablespaces, err := e.Tablespaces(ctx, c.Repo, c.Label)
+	if err != nil {
+		return nil, err
+	}
+	var out []linkedDir
+	for _, p := range dirs {
+		if p.link == walDir && !isMissing(p.baseDir()) { // without its directory, the WAL goes into the data directory
+			out = append(out, p)
+		}
+	}
+	for _, s := range tablespaces {
+		p := linkedDir{filepath.Join(tablespaceLinkDir, s.OID), s.Location}
+		if i := slices.IndexFunc(dirs, func(existing linkedDir) bool { return existing.link == p.link }); i >= 0 {
+			p = dirs[i]
+		}
+		if st, err := os.Stat(p.baseDir()); err != nil || !st.IsDir() {
+			return nil, cluster.Errorf(cluster.CodeConflict,
+				"the tablespace in %s has no directory: create it with install -d -o postgres -g postgres -m 700 %s, and repeat", p.baseDir(), p.baseDir())
+		}
+		out = append(out, p)
+	}
+	return out, nil
+}
+
+// plannedLinkedDirs returns the linked directories of the first backup whose manifest is readable.
+func plannedLinkedDirs(ctx context.Context, p recoveryPlan, data string) (dirs []linkedDir, err error) {
+	for _, c := range p.candidates {
+		if dirs, err = backupLinkedDirs(ctx, c, p.repository, data); !errors.As(err, new(*pgbackrest.Error)) {
+			break
+		}
+	}
+	return dirs, err
+}
+
+// checkTablespacesInBackup refuses a tablespace that the backup lacks, which would leave a mix of current and restored data.
+func checkTablespacesInBackup(currentDirs, backupDirs []linkedDir) error {
+	for _, p := range currentDirs {
+		if p.isTablespace() && !slices.ContainsFunc(backupDirs, func(t linkedDir) bool { return t.link == p.link }) {
+			return cluster.Errorf(cluster.CodeConflict,
+				"the tablespace in %s was created after the backup and cannot be restored from it: run pgha backup now, "+
+					"and choose a time after that backup", p.path)
+		}
+	}
+	return nil
 }

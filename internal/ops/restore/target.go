@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -9,9 +8,7 @@ import (
 	"time"
 
 	"pgha/internal/model/cluster"
-	"pgha/internal/model/config"
 	"pgha/internal/node"
-	"pgha/internal/pg/pgbackrest"
 )
 
 // Target is a recovery target. At most one of At, Point and Position is set. Nodes exchange it, and etcd stores it.
@@ -31,11 +28,6 @@ func Latest() Target { return Target{} }
 
 // IsLatest reports whether the target includes every commit.
 func (t Target) IsLatest() bool { return t == Latest() }
-
-// timeLayout formats times so that they are also valid input.
-const timeLayout = "2006-01-02 15:04:05-07"
-
-func formatTime(t time.Time) string { return t.UTC().Format(timeLayout) }
 
 // String returns the form that [parseTarget] accepts.
 func (t Target) String() string {
@@ -208,118 +200,3 @@ func (z zone) instants(wall time.Time) (out []time.Time) {
 	}
 	return out
 }
-
-// coverage lists a repository's backups and WAL gaps.
-type coverage struct {
-	backups []pgbackrest.Backup // the oldest first
-	gaps    []pgbackrest.Gap
-}
-
-// until drops the backups that were incomplete at a time, unless none would remain. A zero time keeps all.
-func (cov coverage) until(at time.Time) coverage {
-	if at.IsZero() {
-		return cov
-	}
-	completed := slices.DeleteFunc(slices.Clone(cov.backups), func(b pgbackrest.Backup) bool { return at.Before(restorableFrom(b)) })
-	if len(completed) > 0 {
-		cov.backups = completed
-	}
-	return cov
-}
-
-func errNoBackup() error {
-	return cluster.Errorf(cluster.CodeConflict, "there is no backup yet: make one with pgha backup now")
-}
-
-// missingWALError is the refusal of a target beyond a gap in the archive.
-type missingWALError struct {
-	error
-	first pgbackrest.Segment
-}
-
-func (m missingWALError) Unwrap() error { return m.error }
-
-// decideBaseBackups returns the backups that reach a target, newest first. A restore point may lie after any of them. pgBackRest
-// does not report missing WAL and PostgreSQL would just end its recovery there, so a gap is refused here.
-func decideBaseBackups(t Target, cov coverage) ([]pgbackrest.Backup, error) {
-	if len(cov.backups) == 0 {
-		return nil, errNoBackup()
-	}
-	usable := slices.Clone(cov.backups)
-	slices.Reverse(usable)
-	if !t.At.IsZero() {
-		usable = slices.DeleteFunc(usable, func(b pgbackrest.Backup) bool { return t.At.Before(restorableFrom(b)) })
-		if len(usable) == 0 {
-			return nil, cluster.Errorf(cluster.CodeBadRequest, "the oldest time is %s: there is no earlier backup",
-				formatTime(restorableFrom(cov.backups[0])))
-		}
-	}
-	if t.Point != "" {
-		return usable, nil
-	}
-	for _, g := range cov.gaps {
-		if isBlockingGap(g, usable[0], t) {
-			return nil, missingWALError{gapRefusal(g, cov.backups), g.First}
-		}
-		usable = slices.DeleteFunc(usable, func(b pgbackrest.Backup) bool { return isBlockingGap(g, b, t) })
-	}
-	return usable, nil
-}
-
-// restorableFrom returns the earliest target time for a backup. It adds a second because the stop time is truncated to seconds.
-func restorableFrom(b pgbackrest.Backup) time.Time { return b.Stop.Add(time.Second) }
-
-// isBlockingGap reports whether missing WAL lies between a backup and a target.
-func isBlockingGap(g pgbackrest.Gap, base pgbackrest.Backup, t Target) bool {
-	if segmentBefore(g.Last, base.From) {
-		return false
-	}
-	// The WAL before the gap covers the commits until g.After.
-	return t.At.IsZero() || g.After.IsZero() || !t.At.Before(g.After)
-}
-
-// segmentBefore compares WAL positions, ignoring timelines.
-func segmentBefore(a, b pgbackrest.Segment) bool {
-	return a.Log < b.Log || a.Log == b.Log && a.File < b.File
-}
-
-// gapRefusal describes a gap and the restorable times around it.
-func gapRefusal(g pgbackrest.Gap, backups []pgbackrest.Backup) error {
-	text := "WAL is missing"
-	if !g.After.IsZero() {
-		text += " from " + formatTime(g.After)
-	}
-	if !g.Before.IsZero() {
-		text += " to " + formatTime(g.Before)
-	}
-	i := slices.IndexFunc(backups, func(b pgbackrest.Backup) bool { return segmentBefore(g.Last, b.From) })
-	switch {
-	case g.After.IsZero() && i >= 0:
-		text += fmt.Sprintf(": choose a time from %s on", formatTime(restorableFrom(backups[i])))
-	case g.After.IsZero():
-		text += ": make a full backup with pgha backup now --full"
-	case i >= 0:
-		text += fmt.Sprintf(": choose a time before it, or from %s on", formatTime(restorableFrom(backups[i])))
-	default:
-		text += ": choose a time before it"
-	}
-	return cluster.Errorf(cluster.CodeConflict, "%s", text)
-}
-
-// refuseNotReached suggests a reachable target when the WAL ends before t.
-func refuseNotReached(t Target, e targetNotReachedError) error {
-	switch {
-	case t.Point != "":
-		return cluster.Errorf(cluster.CodeBadRequest,
-			"there is no restore point %q in the retained WAL: see pgha backup list for the restorable period", t.Point)
-	case t.Position.isSet():
-		return cluster.Errorf(cluster.CodeBadRequest, "the WAL ends before %s; for the newest state: --to latest", t)
-	case e.lastCommit.IsZero():
-		return cluster.Errorf(cluster.CodeBadRequest, "nothing was committed between the backup and %s: for the newest state: --to latest", t)
-	}
-	// PostgreSQL stops at a time when it sees a commit after it.
-	return cluster.Errorf(cluster.CodeBadRequest, "the newest time is %s; for the newest state: --to latest",
-		formatTime(e.lastCommit.Add(-time.Microsecond)))
-}
-
-func formatBytes(n int64) string { return config.FormatBytes(uint64(max(n, 0))) }

@@ -1,22 +1,12 @@
 package restore
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 	_ "time/tzdata" // the host may have no time zone database
-
-	"pgha/internal/pg/pgbackrest"
 )
-
-func date(t *testing.T, text string) time.Time {
-	t.Helper()
-	at, err := time.Parse("2006-01-02 15:04:05.999999-07", text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return at.UTC()
-}
 
 func TestParseTarget(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
@@ -93,100 +83,6 @@ func TestParseTarget(t *testing.T) {
 	}
 }
 
-func TestDecideBaseBackups(t *testing.T) {
-	wal := func(timeline, file uint32) pgbackrest.Segment {
-		return pgbackrest.Segment{Timeline: timeline, File: file}
-	}
-	at := func(clock string) time.Time { return date(t, "2026-12-21 "+clock+":00+00") }
-	backup := func(label, stop string, timeline, file uint32) pgbackrest.Backup {
-		return pgbackrest.Backup{Label: label, Stop: at(stop), From: wal(timeline, file), To: wal(timeline, file)}
-	}
-	sun, mon := backup("sun", "02:04", 1, 10), backup("mon", "09:40", 1, 40)
-	both := []pgbackrest.Backup{sun, mon}
-	between := pgbackrest.Gap{First: wal(1, 20), Last: wal(1, 29), After: at("09:10"), Before: at("09:31")}
-	atEnd := pgbackrest.Gap{First: wal(1, 50), Last: wal(1, 51), After: at("10:10")}
-	for _, tc := range []struct {
-		name string
-		to   Target
-		coverage
-		want string // labels
-		err  string // expected instead of want
-	}{
-		{name: "no backup", err: "make one with pgha backup now"},
-		{name: "the newest state", coverage: coverage{backups: both}, want: "mon sun"},
-		{name: "a time after the newest backup", to: Target{At: at("10:00")}, coverage: coverage{backups: both}, want: "mon sun"},
-		{name: "a time between two", to: Target{At: at("09:00")}, coverage: coverage{backups: both}, want: "sun"},
-		{name: "the very end of a backup", to: Target{At: at("09:40")}, coverage: coverage{backups: both}, want: "sun"},
-		{name: "late in the second in which a backup ended", to: Target{At: at("09:40").Add(999 * time.Millisecond)},
-			coverage: coverage{backups: both}, want: "sun"},
-		{name: "the second after it", to: Target{At: at("09:40").Add(time.Second)}, coverage: coverage{backups: both}, want: "mon sun"},
-		{name: "before the oldest", to: Target{At: at("02:04")}, coverage: coverage{backups: both},
-			err: "the oldest time is 2026-12-21 02:04:01+00: there is no earlier backup"},
-		{name: "a point may be after any", to: Target{Point: "p"}, coverage: coverage{backups: both}, want: "mon sun"},
-		{name: "a gap after the time", to: Target{At: at("09:09")},
-			coverage: coverage{backups: both, gaps: []pgbackrest.Gap{between}}, want: "sun"},
-		{name: "a time in a gap", to: Target{At: at("09:10")}, coverage: coverage{backups: both, gaps: []pgbackrest.Gap{between}},
-			err: "WAL is missing from 2026-12-21 09:10:00+00 to 2026-12-21 09:31:00+00: choose a time before it, or from 2026-12-21 09:40:01+00 on"},
-		{name: "a time behind a gap", to: Target{At: at("09:35")},
-			coverage: coverage{backups: both, gaps: []pgbackrest.Gap{between}}, err: "WAL is missing from"},
-		{name: "a gap before the backup", coverage: coverage{backups: both, gaps: []pgbackrest.Gap{between}}, want: "mon"},
-		{name: "a gap at the end, for the newest state", coverage: coverage{backups: both, gaps: []pgbackrest.Gap{atEnd}},
-			err: "missing from 2026-12-21 10:10:00+00: choose a time before it"},
-		{name: "a gap at the end, for a time before it", to: Target{At: at("10:00")},
-			coverage: coverage{backups: both, gaps: []pgbackrest.Gap{atEnd}}, want: "mon sun"},
-		{name: "a gap in the only backup", coverage: coverage{backups: both[:1],
-			gaps: []pgbackrest.Gap{{First: wal(1, 10), Last: wal(1, 10)}}}, err: "WAL is missing: make a full backup"},
-		{name: "a gap in the first backup", to: Target{At: at("09:00")}, coverage: coverage{backups: both,
-			gaps: []pgbackrest.Gap{{First: wal(1, 10), Last: wal(1, 10)}}}, err: "choose a time from 2026-12-21 09:40:01+00 on"},
-	} {
-		got, err := decideBaseBackups(tc.to, tc.coverage)
-		var labels []string
-		for _, b := range got {
-			labels = append(labels, b.Label)
-		}
-		if tc.err != "" {
-			if err == nil || !strings.Contains(err.Error(), tc.err) {
-				t.Errorf("%s: %v, %v, want a refusal with %q", tc.name, labels, err, tc.err)
-			}
-			continue
-		}
-		if err != nil || strings.Join(labels, " ") != tc.want {
-			t.Errorf("%s: %v, %v, want %s", tc.name, labels, err, tc.want)
-		}
-	}
-}
-
-func TestCoverageUntil(t *testing.T) {
-	at := func(clock string) time.Time { return date(t, "2026-12-21 "+clock+"+00") }
-	k := coverage{backups: []pgbackrest.Backup{{Label: "old", Stop: at("02:00:00")}, {Label: "new", Stop: at("09:00:00")}}}
-	for _, tc := range []struct {
-		at   time.Time
-		want int
-	}{{time.Time{}, 2}, {at("10:00:00"), 2}, {at("09:00:00"), 1}, {at("08:00:00"), 1}, {at("01:00:00"), 2}} {
-		if got := k.until(tc.at); len(got.backups) != tc.want || got.backups[0].Label != "old" {
-			t.Errorf("until %s: %+v", tc.at, got.backups)
-		}
-	}
-}
-
-func TestRefuseNotReached(t *testing.T) {
-	for _, tc := range []struct {
-		to     Target
-		newest time.Time
-		want   string
-	}{
-		{Target{At: date(t, "2026-12-21 12:00:00+00")}, date(t, "2026-12-21 10:41:22.5+00"),
-			"the newest time is 2026-12-21 10:41:22+00; for the newest state: --to latest"},
-		{Target{At: date(t, "2026-12-21 12:00:00+00")}, date(t, "2026-12-21 10:41:22+00"), "the newest time is 2026-12-21 10:41:21+00"},
-		{Target{At: date(t, "2026-12-21 12:00:00+00")}, time.Time{}, "nothing was committed between the backup and 2026-12-21 12:00:00+00"},
-		{Target{Point: "p"}, date(t, "2026-12-21 10:41:22+00"), `there is no restore point "p"`},
-	} {
-		if err := refuseNotReached(tc.to, targetNotReachedError{tc.newest}); !strings.Contains(err.Error(), tc.want) {
-			t.Errorf("%s: %v, want %q", tc.to, err, tc.want)
-		}
-	}
-}
-
 func TestRelativeTargetUsesRequestTime(t *testing.T) {
 	requested := time.Now().Add(-time.Hour)
 	to, err := parseTarget("10 min ago", requestTime(requested), time.UTC)
@@ -195,5 +91,25 @@ func TestRelativeTargetUsesRequestTime(t *testing.T) {
 	}
 	if now := requestTime(time.Time{}); time.Since(now) > time.Minute {
 		t.Errorf("without a time: %s", now)
+	}
+}
+
+func TestParseStoreTime(t *testing.T) {
+	now := date(t, "2026-12-21 14:00:00+00")
+	for _, tc := range []struct{ text, to, want string }{
+		{"2026-12-21 14:30:00.7+01", "", "2026-12-21 13:30:00 +0000 UTC <nil>"},
+		{"10 min ago", "13:00+00", "2026-12-21 13:50:00 +0000 UTC <nil>"},
+		{"13:00+00", "point:before", "13:00:00 +0000 UTC <nil>"},
+		{"13:00+00", "13:01+00", "give an earlier --to"},
+		{"13:00", "", "add a zone"},
+		{"15:00+00", "", "in the future"},
+		{"1970-01-01 00:00+00", "", "before the deletion"},
+		{"latest", "", "before the deletion"},
+		{"point:before", "", "before the deletion"},
+		{"", "", "before the deletion"},
+	} {
+		if got := fmt.Sprint(ParseStoreTime(tc.text, tc.to, now)); !strings.Contains(got, tc.want) {
+			t.Errorf("%q with --to %q: %s, want %s", tc.text, tc.to, got, tc.want)
+		}
 	}
 }

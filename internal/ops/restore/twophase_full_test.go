@@ -15,12 +15,12 @@ import (
 
 // lateStateFiles restores a backup as if it had reached pg_twophase only after the live server's latest checkpoint.
 type lateStateFiles struct {
-	Engine
+	Repository
 	source *fixture
 }
 
 func (l lateStateFiles) Restore(ctx context.Context, o pgbackrest.RestoreOptions, progress pgbackrest.Progress) error {
-	if err := l.Engine.Restore(ctx, o, progress); err != nil {
+	if err := l.Repository.Restore(ctx, o, progress); err != nil {
 		return err
 	}
 	return l.source.command(ctx, "/bin/cp", "-a", filepath.Join(l.source.dir, "live", "pg_twophase"), o.Dir).Run()
@@ -39,9 +39,9 @@ func TestRestoreKeepsPreparedTransactions(t *testing.T) {
 	execSQL(t, s.live, "CHECKPOINT")
 	must.Succeed(t, switchAndArchiveWAL(t.Context(), s.live))
 
-	plan := s.plan(t, Latest())
-	plan.engine = lateStateFiles{plan.engine, s}
-	got, err := s.workspace().restoreScratch(t.Context(), plan, true, progressHooks{})
+	plan := planOfE(t, s, Latest())
+	plan.repository = lateStateFiles{plan.repository, s}
+	got, err := workspaceOfE(s).restoreScratch(t.Context(), plan, true, progressHooks{})
 	must.Succeed(t, err)
 	defer func() { must.Succeed(t, got.destroy(t.Context())) }()
 	names, err := got.queryColumn(t.Context(), "SELECT gid FROM pg_prepared_xacts ORDER BY 1")

@@ -12,7 +12,6 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgsession"
 	"pgha/internal/model/cluster"
-	"pgha/internal/ops/restore/check"
 	"pgha/internal/ops/restore/external"
 	"pgha/internal/pg/pgbackrest"
 )
@@ -80,7 +79,7 @@ func decideReached(plan recoveryPlan, c candidate, end recoveryEnd) (warning str
 				"the replay ended before the end of the WAL%s: later WAL is damaged or missing. Choose an earlier time", formatLastCommit(end.lastCommit))
 			return "", earlyEndError{refusal, end.position}
 		}
-	case !end.lastCommit.IsZero() && to.At.Sub(end.lastCommit) > check.MaxHeartbeatAge:
+	case !end.lastCommit.IsZero() && to.At.Sub(end.lastCommit) > maxHeartbeatAge:
 		warning = fmt.Sprintf("the repository has no commit between %s and %s: the cluster was down, its clock was stepped, or those commits were lost",
 			formatTime(end.lastCommit), to)
 	}
@@ -139,10 +138,4 @@ func (s *scratchServer) halfDropped(ctx context.Context) ([]string, error) {
 // queryColumn runs a query with one text column in the database postgres.
 func (s *scratchServer) queryColumn(ctx context.Context, query string) ([]string, error) {
 	return external.NamesIn(ctx, s.connect, "postgres", query)
-}
-
-func reportWarning(report func(format string, args ...any), warning string) {
-	if warning != "" {
-		report("WARNING: %s", warning)
-	}
 }

@@ -18,9 +18,6 @@ import (
 )
 
 const (
-	// MaxHeartbeatAge limits how far the newest restored heartbeat may predate the check. Even an idle primary archives a
-	// heartbeat every 4 minutes.
-	MaxHeartbeatAge = 5 * time.Minute
 	// maxProblemLen limits the stored part of a corruption report.
 	maxProblemLen = 1000
 )
@@ -148,11 +145,11 @@ func decideFresh(started, newest time.Time, took time.Duration) error {
 	case newest.IsZero():
 		return errors.New("the restored database has no heartbeat, because it is from before backups were turned on: " +
 			"run pgha backup now --full")
-	case newest.Sub(started) > took+MaxHeartbeatAge:
+	case newest.Sub(started) > took+maxAgeTemp:
 		return fmt.Errorf("the newest restored heartbeat is dated %s, in the future, so later commits may be missing: "+
 			"correct the primary's clock, see pgha status for archiving errors, and run pgha backup check --now",
 			newest.UTC().Format("2006-01-02 15:04:05-07"))
-	case started.Sub(newest) > MaxHeartbeatAge:
+	case started.Sub(newest) > maxAgeTemp:
 		return fmt.Errorf("the restored database ends at %s: later commits are not in the repository; "+
 			"see pgha status for archiving errors", newest.UTC().Format("2006-01-02 15:04:05-07"))
 	}

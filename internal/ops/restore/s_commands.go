@@ -2,45 +2,17 @@ package restore
 
 import (
 	"context"
-	"slices"
-	"strings"
 
 	"pgha/api"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
 
-func restoreCommand(to string) ops.CommandLine {
-	return ops.CommandLine("pgha restore").Option("to", strings.TrimSpace(to))
-}
-
-func inPlaceCommand(req api.RestoreRequest) ops.CommandLine {
-	command := restoreCommand(req.To)
-	if req.Undo {
-		command = "pgha restore undo"
-	}
-	return command.Flag("discard", req.Discard).Flag("offline", req.Offline).Flag("allow-data-loss", req.AllowDataLoss)
-}
-
-// declare tells the runner what an in-place restore needs, and which command continues it: "10 min ago" would mean another time.
-func (op operation) declare(n *node.Node, run *ops.Run) {
-	run.NeedsNodes(slices.DeleteFunc(n.DataNodes(), func(name string) bool { return !op.needs(name) })...)
-	run.ContinueWith(string(inPlaceCommand(api.RestoreRequest{To: op.To, Undo: op.Undo, Discard: op.Discard})))
-}
-
 // copyArguments splits the request of a restore that leaves the cluster running into its target and its other flags.
 type copyArguments[In any] func(In) (api.BesideRequest, ops.CommandLine)
 
 func besideArguments(req api.BesideRequest) (api.BesideRequest, ops.CommandLine) {
 	return req, " --beside"
-}
-
-func tableArguments(req api.TableRequest) (api.BesideRequest, ops.CommandLine) {
-	return req.BesideRequest, ops.CommandLine("").Option("table", req.Table).Option("database", req.Database)
-}
-
-func databaseArguments(req api.RecreateRequest) (api.BesideRequest, ops.CommandLine) {
-	return req.BesideRequest, ops.CommandLine("").Option("dropped-database", req.Database)
 }
 
 // implementCopy is [ops.Implement] for such a restore. The command that continues it has an absolute time.

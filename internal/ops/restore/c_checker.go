@@ -1,0 +1,142 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/diskuse"
+	"pgha/internal/base/pace"
+	"pgha/internal/node"
+	"pgha/internal/ops/restore/check"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// Checker restores and examines a copy on this node.
+type Checker struct {
+	n       *node.Node
+	jobs    *Jobs
+	disk    *Disk
+	planner *Planner
+}
+
+// NewChecker returns a node's Checker.
+func NewChecker(n *node.Node, jobs *Jobs, disk *Disk, planner *Planner) *Checker {
+	return &Checker{n: n, jobs: jobs, disk: disk, planner: planner}
+}
+
+// RegisterTasks registers the handler of [CheckTask].
+func (ch *Checker) RegisterTasks() { CheckTask.Register(ch.n, ch.check) }
+
+// Endpoint returns the route that answers with the last check.
+func (ch *Checker) Endpoint() node.Endpoint {
+	return node.Operator.Allow("GET "+api.PathRestoreCheck, func(w http.ResponseWriter, req *http.Request) {
+		c, err := check.Last(req.Context(), ch.n)
+		api.Reply(w, c, err)
+	})
+}
+
+func (ch *Checker) check(ctx context.Context, req CheckRequest) (api.RestoreCheck, error) {
+	ctx, release, err := ch.jobs.beginIdleJob(ctx, checkJobName)
+	if err != nil {
+		return api.RestoreCheck{}, err
+	}
+	defer release()
+	ctx, claim, err := claimBackups(ctx, ch.n, checkJobName, true)
+	if err != nil {
+		return api.RestoreCheck{}, err
+	}
+	defer claim.Release()
+	share := pace.Manual
+	if req.Routine {
+		share = pace.Scheduled
+	}
+	c, err := ch.checkCopy(ctx, claim, share)
+	return c, cmp.Or(claim.Err(), context.Cause(ctx), err) // a copy that was given up says nothing about the backups
+}
+
+// checkCopy restores and verifies the latest state. Without room for it, it only verifies the repository's files.
+func (ch *Checker) checkCopy(ctx context.Context, claim *node.Claim, share pace.Share) (api.RestoreCheck, error) {
+	c := api.RestoreCheck{Node: ch.n.Config.Name, Started: correctedNow(ch.n).UTC().Truncate(time.Second)}
+	e, err := ch.planner.repository()
+	if err != nil {
+		return c, err
+	}
+	primaryTime := ch.primaryTime(ctx) // before the plan, at whose WAL a paced replay ends
+	plan, err := ch.planner.planRecovery(ctx, Latest())
+	if err != nil {
+		return check.Conclude(ctx, c, asRefusal(err))
+	}
+	c.Backup, c.Size = plan.first().Label, plan.first().Size
+	ctx, stop := ch.n.PaceWork(ctx, share.For(c.Size))
+	defer stop()
+	start := time.Now()
+	if spaceErr := ch.disk.admitScratch(c.Size, diskuse.Roomy); spaceErr != nil {
+		c.FilesOnly = spaceErr.Error()
+		err := e.Verify(ctx, plan.first().Repo)
+		plan.record(ctx, pgbackrest.EvidenceIn(err)...)
+		c.Read = time.Since(start)
+		return check.Conclude(ctx, c, asRefusal(err))
+	}
+	s, err := ch.disk.workspace(checkName).restoreScratch(ctx, plan, false, ch.jobs.trackCopy(claim))
+	if errors.As(err, new(lateTablespaceError)) {
+		return c, err // the backups are intact; check after the next backup
+	}
+	if err != nil {
+		return check.Conclude(ctx, c, asRefusal(err))
+	}
+	c.Backup, c.Duration = s.from.Label, time.Since(start)
+	rested := pace.Rested(ctx)
+	c, err = checkIntegrity(ctx, s.scratchServer, c, primaryTime)
+	c.Duration -= rested // it predicts a real restore, which never rests
+	c.Warning = s.from.suspectWarning()
+	if c.Damaged {
+		ch.recordFailedCheck(ctx, s.from)
+	}
+	if s.skipped != "" {
+		c.Problem = joinWarnings(c.Problem, s.skipped+": see pgha backup list, and make a new one with pgha backup now --full")
+	}
+	ch.n.Problem(api.CodeScratchServers, s.destroy(context.WithoutCancel(ctx)))
+	return c, err
+}
+
+// checkIntegrity applies [check.Server.Verify], which may stop the server.
+func checkIntegrity(ctx context.Context, s *scratchServer, c api.RestoreCheck, primaryTime time.Time) (api.RestoreCheck, error) {
+	return check.Server{
+		DataDir: s.dataDir(), SocketDir: s.SocketDir(), Port: scratchPort, Tools: s.tools(), Exited: s.exited,
+		Connect: s.connect, PrimaryTime: primaryTime,
+		LastHeartbeat: func(ctx context.Context) (time.Time, error) { return lastHeartbeat(ctx, s.connect) },
+		// pg_checksums fails on the link of a dropped tablespace.
+		Stop: func(ctx context.Context) error { return errors.Join(s.shutDown(ctx), s.unlockTablespaces()) },
+	}.Verify(ctx, c)
+}
+
+// primaryTime reads the primary's clock; zero if the primary does not answer.
+func (ch *Checker) primaryTime(ctx context.Context) (now time.Time) {
+	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+	defer cancel()
+	primary, err := ch.n.Primary(ctx)
+	if err != nil {
+		return now
+	}
+	conn, err := ch.n.ConnectPostgres(ctx, primary, "postgres")
+	if err != nil {
+		return now
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	_ = conn.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&now)
+	return now
+}
+
+// recordFailedCheck suspects the backups of the same node since the last successful check. An earlier one is not at fault: the damage
+// has then come with the WAL.
+func (ch *Checker) recordFailedCheck(ctx context.Context, from candidate) {
+	var passed time.Time
+	if status := ch.n.World().Backups; status != nil {
+		passed = status.Check.Whole()
+	}
+	ch.planner.recordEvidence(ctx, pgbackrest.Evidence{pgbackrest.SuspectPeriod(pgbackrest.FailedCheck, from.Source, passed)})
+}

@@ -1,0 +1,5 @@
+package check
+
+import "time"
+
+const maxAgeTemp = 5 * time.Minute
