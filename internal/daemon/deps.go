@@ -22,6 +22,9 @@ import (
 	"pgha/internal/ops/recovery"
 	"pgha/internal/ops/reindex"
 	"pgha/internal/ops/restore"
+	"pgha/internal/ops/restore/engine"
+	"pgha/internal/ops/restore/selection"
+	"pgha/internal/ops/restore/sidecopy"
 	"pgha/internal/pg/haproxy"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
@@ -79,7 +82,7 @@ func (d *Daemon) recoveryDeps() recovery.Deps {
 		},
 		StartFailure:        func() string { return d.databases.NotRunningReason(api.PostgresReport{}) },
 		ResolveUpgradeState: d.majorUpgrades.Resume,
-		Backups:             d.backups, Holds: &d.holds, ForkData: d.restores.ForkData, WithoutJobLibraries: restore.WithoutJobLibraries,
+		Backups:             d.backups, Holds: &d.holds, ForkData: d.restores.ForkData, WithoutJobLibraries: engine.WithoutJobLibraries,
 	}
 }
 
@@ -92,7 +95,7 @@ func (d *Daemon) backupDeps() backup.Deps {
 		},
 		State: d.recovery.ExportBundle, Generation: d.selfFence.Generation, ObserveGeneration: d.selfFence.ObserveGeneration,
 		Executable: d.image.Installed,
-		Install:    d.programs.InstallPgBackRest, OlderClaims: restore.OlderClaims,
+		Install:    d.programs.InstallPgBackRest, OlderClaims: sidecopy.OlderClaims,
 		DatabaseSize: func(ctx context.Context) (size int64, err error) {
 			self, err := d.Member(d.Config.Name)
 			if err != nil {
@@ -113,13 +116,13 @@ func (d *Daemon) backupDeps() backup.Deps {
 // restoreDeps returns the dependencies of restores and point-in-time recovery.
 func (d *Daemon) restoreDeps() restore.Deps {
 	return restore.Deps{
-		Repository: func() restore.Repository {
+		Repository: func() selection.Repository {
 			if _, err := os.Stat(d.Paths.BackupConf()); err != nil {
 				return nil // backups are off
 			}
 			return d.backups.LocalFirstReader(pgbackrest.Runner{Config: d.Paths.BackupConf(), Command: d.programs.DatabaseCommand})
 		},
-		FormerRepositories: func() (all []restore.Repository) {
+		FormerRepositories: func() (all []selection.Repository) {
 			for _, repository := range d.backups.FormerRepositories() {
 				all = append(all, repository)
 			}

@@ -13,6 +13,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/pgsession"
+	"pgha/internal/ops/restore/heartbeat"
 	"pgha/internal/pg/pgtool"
 	"pgha/internal/pg/truncated"
 )
@@ -145,11 +146,11 @@ func decideFresh(started, newest time.Time, took time.Duration) error {
 	case newest.IsZero():
 		return errors.New("the restored database has no heartbeat, because it is from before backups were turned on: " +
 			"run pgha backup now --full")
-	case newest.Sub(started) > took+maxAgeTemp:
+	case newest.Sub(started) > took+heartbeat.MaxAge:
 		return fmt.Errorf("the newest restored heartbeat is dated %s, in the future, so later commits may be missing: "+
 			"correct the primary's clock, see pgha status for archiving errors, and run pgha backup check --now",
 			newest.UTC().Format("2006-01-02 15:04:05-07"))
-	case started.Sub(newest) > maxAgeTemp:
+	case started.Sub(newest) > heartbeat.MaxAge:
 		return fmt.Errorf("the restored database ends at %s: later commits are not in the repository; "+
 			"see pgha status for archiving errors", newest.UTC().Format("2006-01-02 15:04:05-07"))
 	}

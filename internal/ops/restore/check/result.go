@@ -1,5 +1,3 @@
-// Package check decides when the weekly restore check is due, examines the restored database, and stores the result.
-// Package restore provides the copy and runs the operation.
 package check
 
 import (

@@ -1,0 +1,9 @@
+package archivewal
+
+import (
+	"testing"
+
+	"pgha/tests/kit/wait"
+)
+
+func TestMain(m *testing.M) { wait.ExitWithoutLeaks(m.Run()) }

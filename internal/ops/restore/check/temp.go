@@ -1,5 +1,0 @@
-package check
-
-import "time"
-
-const maxAgeTemp = 5 * time.Minute

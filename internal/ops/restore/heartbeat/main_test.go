@@ -1,0 +1,9 @@
+package heartbeat
+
+import (
+	"testing"
+
+	"pgha/tests/kit/wait"
+)
+
+func TestMain(m *testing.M) { wait.ExitWithoutLeaks(m.Run()) }

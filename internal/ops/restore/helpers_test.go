@@ -1,9 +1,0 @@
-package restore
-
-import (
-	"testing"
-
-	"pgha/tests/kit/wait"
-)
-
-func TestMain(m *testing.M) { wait.ExitWithoutLeaks(m.Run()) }

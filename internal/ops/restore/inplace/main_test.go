@@ -1,0 +1,9 @@
+package inplace
+
+import (
+	"testing"
+
+	"pgha/tests/kit/wait"
+)
+
+func TestMain(m *testing.M) { wait.ExitWithoutLeaks(m.Run()) }

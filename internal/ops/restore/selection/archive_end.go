@@ -1,0 +1,45 @@
+package selection
+
+import (
+	"slices"
+
+	"pgha/internal/pg/pgbackrest"
+)
+
+// lastReached returns the last WAL file that a replay from a backup along a timeline reaches.
+func (a *archive) lastReached(b pgbackrest.Backup, timeline uint32, size uint64) LastWAL {
+	files := a.filesOn(timeline, size)
+	var last LastWAL
+	for number := SegmentNumber(b.From, size); ; number++ {
+		file, found := files[number]
+		if !found {
+			return last
+		}
+		last = LastWAL{file.Segment, a.Segments[file.Segment]}
+	}
+}
+
+// LastReached returns the last WAL file that a replay from the first candidate reaches.
+func (p Plan) LastReached() LastWAL {
+	c := p.First()
+	return c.source.lastReached(c.Backup, c.Timeline, p.SegmentSize)
+}
+
+// candidatesBeforeGap returns the newest backup that has its own WAL, for a replay that ends at the first missing file. If it is suspect,
+// the older ones that get as far follow.
+func (a *archive) candidatesBeforeGap(backups []pgbackrest.Backup, timeline uint32, size uint64) (out []Candidate) {
+	var reached pgbackrest.Segment
+	for _, b := range slices.Backward(backups) {
+		last := a.lastReached(b, timeline, size).File
+		if SegmentBefore(last, b.To) || len(out) > 0 && last != reached {
+			continue
+		}
+		reached = last
+		end := SegmentNumber(last, size) * size
+		out = append(out, Candidate{b, History{Timeline: last.Timeline}, end - min(end, size), a.Segments, a})
+		if !b.IsSuspect() {
+			break
+		}
+	}
+	return out
+}

@@ -1,0 +1,85 @@
+package selection
+
+import (
+	"math"
+	"time"
+
+	"pgha/internal/pg/pgbackrest"
+)
+
+// WALFiles are WAL files by their position, counted in files.
+type WALFiles map[uint64]WALFile
+
+// WALFile is an archived WAL file, with the repository that has it.
+type WALFile struct {
+	pgbackrest.Segment
+	Repo       int
+	Repository Repository
+}
+
+// Add adds a repository's files that belong to the history of a timeline, from the first one that was archived since a time.
+// A slow clock may have dated later files before that time.
+func (files WALFiles) Add(e Repository, repo int, a pgbackrest.Archive, timeline uint32, size uint64, since time.Time) {
+	path, first := a.PathTo(timeline), uint64(math.MaxUint64)
+	for segment, stored := range a.Segments {
+		if position := SegmentNumber(segment, size); !stored.Before(since) && position < path[segment.Timeline]/size {
+			first = min(first, position)
+		}
+	}
+	for segment := range a.Segments {
+		position := SegmentNumber(segment, size)
+		if position >= first && position < path[segment.Timeline]/size && segment.Timeline > files[position].Timeline {
+			files[position] = WALFile{segment, repo, e}
+		}
+	}
+}
+
+func (a *archive) filesOn(timeline uint32, size uint64) WALFiles {
+	files := WALFiles{}
+	files.Add(nil, 0, a.Archive, timeline, size, time.Time{})
+	return files
+}
+
+// SegmentNumber returns a file's position, counted in files.
+func SegmentNumber(s pgbackrest.Segment, size uint64) uint64 {
+	return uint64(s.Log)<<32/size + uint64(s.File)
+}
+
+// segmentOf is the inverse of [SegmentNumber].
+func segmentOf(timeline uint32, number, size uint64) pgbackrest.Segment {
+	return pgbackrest.Segment{Timeline: timeline, Log: uint32(number * size >> 32), File: uint32(number * size % (1 << 32) / size)}
+}
+
+// SegmentBefore compares WAL positions, ignoring timelines.
+func SegmentBefore(a, b pgbackrest.Segment) bool {
+	return a.Log < b.Log || a.Log == b.Log && a.File < b.File
+}
+
+// LastWAL is the most recently archived segment.
+type LastWAL struct {
+	File pgbackrest.Segment
+	At   time.Time
+}
+
+// NewestWAL returns the file that was archived last. Among files of the same second, that is the one with the highest position.
+func NewestWAL(a pgbackrest.Archive) (last LastWAL) {
+	for file, at := range a.Segments {
+		if at.After(last.At) || at.Equal(last.At) && SegmentBefore(last.File, file) {
+			last = LastWAL{file, at}
+		}
+	}
+	return last
+}
+
+// LastArchived returns the WAL file with the highest position at the time of the plan.
+func (c Candidate) LastArchived() (last pgbackrest.Segment) {
+	for file := range c.Archived {
+		if file.Timeline <= c.Timeline && SegmentBefore(last, file) {
+			last = file
+		}
+	}
+	return last
+}
+
+// Files returns the archived WAL files that lead to the candidate's timeline.
+func (c Candidate) Files(size uint64) WALFiles { return c.source.filesOn(c.Timeline, size) }
