@@ -5,11 +5,8 @@ package check
 import (
 	"os"
 	"path/filepath"
-	"strings"
-	"testing"
-	"time"
-
 	"pgha/api"
+	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/archivewal"
 	"pgha/internal/ops/restore/engine"
 	"pgha/internal/ops/restore/selection"
@@ -17,7 +14,11 @@ import (
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/restoretest"
+	"strings"
+	"testing"
+	"time"
 )
+
 
 func TestCheckDetectsStaleAndCorruptData(t *testing.T) {
 	s := restoretest.Start(t)
@@ -83,7 +84,7 @@ func workspaceOf(f *restoretest.Fixture) engine.Workspace {
 
 func planOf(t *testing.T, f *restoretest.Fixture, to target.Target) selection.Plan {
 	t.Helper()
-	plan, err := selection.Selector{SegmentSize: pgbackrest.DefaultSegmentSize}.Plan(t.Context(), f.Repository, to)
+	plan, err := selection.Selector{SegmentSize: wal.DefaultSegmentSize}.Plan(t.Context(), f.Repository, to)
 	must.Succeed(t, err)
 	return plan
 }

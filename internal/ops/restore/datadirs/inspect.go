@@ -6,12 +6,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
-
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgdata"
+	"pgha/internal/base/wal"
 	"pgha/internal/pg/patroni"
+	"strconv"
 )
+
 
 // List returns the paths in dir whose names match a pattern, or none if dir does not exist. [filepath.Glob] would also take an
 // unreadable directory for an empty one, and the callers delete or overwrite what seems unused.
@@ -67,7 +68,7 @@ func IsIntact(data string) (bool, error) {
 
 // ListTimelines returns the timelines with a real history file in a data directory.
 func ListTimelines(data string) (all []uint32, err error) {
-	files, err := List(filepath.Join(data, WALDir), "*.history")
+	files, err := List(filepath.Join(data, WALDir), "*"+wal.HistorySuffix)
 	if err != nil {
 		return nil, fmt.Errorf("list timelines: %w", err)
 	}
@@ -76,9 +77,9 @@ func ListTimelines(data string) (all []uint32, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("list timelines: %w", err)
 		}
-		n, err := strconv.ParseUint(filepath.Base(file)[:8], 16, 32)
-		if err == nil && string(text) != pgdata.TimelinePlaceholder {
-			all = append(all, uint32(n))
+		timeline, ok := wal.ParseHistoryName(filepath.Base(file))
+		if ok && string(text) != wal.HistoryPlaceholder {
+			all = append(all, timeline)
 		}
 	}
 	return all, nil
@@ -86,5 +87,5 @@ func ListTimelines(data string) (all []uint32, err error) {
 
 // HistoryFile returns the path of a timeline's history file in a data directory.
 func HistoryFile(data string, timeline uint32) string {
-	return filepath.Join(data, WALDir, fmt.Sprintf("%08X.history", timeline))
+	return filepath.Join(data, WALDir, wal.HistoryName(timeline))
 }

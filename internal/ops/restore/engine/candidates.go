@@ -5,16 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
-	"time"
-
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
+	"slices"
+	"strings"
+	"time"
 )
+
 
 // TryCandidates calls try until a candidate succeeds. It returns a description of the damaged backups before that one.
 func (r *Recovery) TryCandidates(ctx context.Context, plan selection.Plan, try func(c selection.Candidate, last bool) error) (string, error) {
@@ -98,7 +99,7 @@ func adviseEarlierTime(c selection.Candidate, err error) error {
 	if !errors.As(err, &failed) {
 		return err
 	}
-	bad, invalid := pgbackrest.ParseSegment(failed.file) // fails for a history file
+	bad, invalid := wal.ParseSegment(failed.file) // fails for a history file
 	var last time.Time
 	for file, at := range c.Archived {
 		if invalid == nil && file.Timeline <= bad.Timeline && selection.SegmentBefore(file, bad) && at.After(last) {

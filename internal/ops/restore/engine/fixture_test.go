@@ -5,15 +5,16 @@ package engine
 import (
 	"context"
 	"path/filepath"
-	"testing"
-	"time"
-
+	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/restoretest"
+	"testing"
+	"time"
 )
+
 
 // workspaceOf returns a workspace next to the fixture's live data.
 func workspaceOf(f *restoretest.Fixture) Workspace {
@@ -26,7 +27,7 @@ func workspaceOf(f *restoretest.Fixture) Workspace {
 // planOf chooses the backups for a target. Damage that a recovery finds is stored in the repository.
 func planOf(t *testing.T, f *restoretest.Fixture, to target.Target) selection.Plan {
 	t.Helper()
-	plan, err := selection.Selector{SegmentSize: pgbackrest.DefaultSegmentSize}.Plan(t.Context(), f.Repository, to)
+	plan, err := selection.Selector{SegmentSize: wal.DefaultSegmentSize}.Plan(t.Context(), f.Repository, to)
 	must.Succeed(t, err)
 	plan.Recorder = func(ctx context.Context, found pgbackrest.Evidence) {
 		must.Succeed(t, f.Repository.StoreEvidence(ctx, found.Dated(time.Now())))

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/pgdata"
 	"pgha/internal/ops"
 	"pgha/internal/ops/restore/external"
 	"pgha/internal/ops/restore/message"
@@ -15,9 +15,10 @@ import (
 	"pgha/internal/pg/pgtool"
 )
 
+
 // Fork replays existing data to the end of a timeline, and leaves it shut down on a new one. Unlike crash recovery, it adds nothing
 // to the old timeline, which the archive may continue differently. It can be repeated. ReadControl reads the data's pg_control.
-func (w Workspace) Fork(ctx context.Context, f ops.Fork, readControl func(context.Context) (pgtool.Control, error),
+func (w Workspace) Fork(ctx context.Context, f ops.Fork, readControl func(context.Context) (pgdata.Control, error),
 	report func(format string, args ...any),
 ) error {
 	w.HighestTimeline = f.Above

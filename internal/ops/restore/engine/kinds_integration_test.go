@@ -6,11 +6,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
-	"testing"
-	"time"
-
+	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/archivewal"
 	"pgha/internal/ops/restore/datadirs"
 	"pgha/internal/ops/restore/selection"
@@ -19,7 +15,12 @@ import (
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/restoretest"
 	"pgha/tests/kit/safety"
+	"slices"
+	"strings"
+	"testing"
+	"time"
 )
+
 
 // TestInPlaceRestoreAndUndo restores, writes and undoes with real PostgreSQL and pgBackRest. Each timeline must be archived from
 // its start, and a later restore must follow the newest.
@@ -47,9 +48,9 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 	s.Run(t, "pg_ctl", "stop", "-D", live, "-s", "-w", "-m", "fast")
 	t.Cleanup(func() { s.Run(t, "pg_ctl", "start", "-D", live, "-s", "-w", "-l", filepath.Join(s.Dir, "end.log")) }) // the fixture stops it
 
-	wal := filepath.Join(s.Dir, "wal")
-	must.Succeed(t, os.Rename(filepath.Join(live, datadirs.WALDir), wal))
-	must.Succeed(t, os.Symlink(wal, filepath.Join(live, datadirs.WALDir)))
+	walPath := filepath.Join(s.Dir, "wal")
+	must.Succeed(t, os.Rename(filepath.Join(live, datadirs.WALDir), walPath))
+	must.Succeed(t, os.Symlink(walPath, filepath.Join(live, datadirs.WALDir)))
 
 	p := workspaceOf(s)
 	plan := planOf(t, s, target.Target{At: before})
@@ -82,7 +83,7 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 			t.Errorf("the database has the parts %v", dirs)
 		}
 	}
-	assertLinks(map[string]string{tablespace: "pgha.20261221T140259-16384", wal: "pgha.20261221T140259-pg_wal"})
+	assertLinks(map[string]string{tablespace: "pgha.20261221T140259-16384", walPath: "pgha.20261221T140259-pg_wal"})
 	conn, stop := s.StartLive(t)
 	if got := restoretest.Query(t, conn, rows); got != "1" {
 		safety.WrongRestoredData.Errorf(t, "the restored database has the orders %q", got)
@@ -106,14 +107,14 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 	for range 2 {
 		must.Succeed(t, datadirs.HideLinked(live, live+".former"))
 	}
-	for _, dir := range []string{tablespace, wal} {
+	for _, dir := range []string{tablespace, walPath} {
 		if hidden, err := filepath.Glob(filepath.Join(dir, "pgsql_tmp.pgha.*")); len(hidden) != 1 || err != nil {
 			t.Errorf("what was undone is seen in %s", dir)
 		}
 	}
 	must.Succeed(t, datadirs.Move(live, live+".undone"))
 	must.Succeed(t, datadirs.Move(live+".former", live))
-	assertLinks(map[string]string{tablespace: "space", wal: "wal"})
+	assertLinks(map[string]string{tablespace: "space", walPath: "wal"})
 	conn, stop = s.StartLive(t)
 	if got := restoretest.Query(t, conn, rows); got != "1 2" {
 		safety.WrongRestoredData.Errorf(t, "the way back leads to the orders %q", got)
@@ -124,7 +125,7 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 
 	stored, err := s.Repository.Archive(ctx, 1, backup.Archive)
 	must.Succeed(t, err)
-	if gaps := pgbackrest.FindGaps(stored, info.Backups, pgbackrest.DefaultSegmentSize); len(gaps) > 0 {
+	if gaps := pgbackrest.FindGaps(stored, info.Backups, wal.DefaultSegmentSize); len(gaps) > 0 {
 		t.Errorf("WAL seems to be missing: %+v", gaps)
 	}
 
@@ -150,7 +151,7 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 	if _, err := os.Stat(datadirs.HistoryFile(live, 9)); err == nil {
 		t.Error("what has kept the number of another timeline is left")
 	}
-	assertLinks(map[string]string{tablespace: "space", wal: "wal"})
+	assertLinks(map[string]string{tablespace: "space", walPath: "wal"})
 	conn, stop = s.StartLive(t)
 	if got := restoretest.Query(t, conn, rows); got != "1 3" {
 		safety.WrongRestoredData.Errorf(t, "the history that was taken back ends with the orders %q", got)

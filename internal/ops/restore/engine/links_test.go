@@ -5,13 +5,14 @@ package engine
 import (
 	"errors"
 	"os"
-	"testing"
-
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgdata"
+	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/datadirs"
 	"pgha/tests/kit/must"
+	"testing"
 )
+
 
 func TestLinksToRootsDirectoriesAreRefused(t *testing.T) {
 	const user = 12345
@@ -19,7 +20,7 @@ func TestLinksToRootsDirectoriesAreRefused(t *testing.T) {
 	p := Workspace{Dir: t.TempDir(), UID: user, GID: user, ExternalDirs: []string{private + "/new"}}
 	must.Succeed(t, errors.Join(os.Mkdir(private, 0o700), p.Mkdir(p.DataDir()),
 		fsx.ChosenBy(user).Symlink(private, p.DataDir()+"/"+datadirs.WALDir)))
-	must.Succeed(t, os.WriteFile(private+"/00000002.history", []byte(pgdata.TimelinePlaceholder), 0o600))
+	must.Succeed(t, os.WriteFile(private+"/00000002.history", []byte(wal.HistoryPlaceholder), 0o600))
 	for name, err := range map[string]error{
 		"chown":   p.ChownTree(private),
 		"mkdir":   p.Mkdir(p.ExternalDirs[0]),

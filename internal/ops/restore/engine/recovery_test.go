@@ -2,18 +2,17 @@ package engine
 
 import (
 	"errors"
+	"pgha/internal/base/wal"
+	"pgha/internal/ops/restore/selection"
+	"pgha/internal/ops/restore/target"
+	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/kit/restoretest"
 	"strings"
 	"testing"
 	"time"
-
-	"pgha/internal/ops/restore/selection"
-	"pgha/internal/ops/restore/target"
-	"pgha/tests/kit/restoretest"
-
 	_ "time/tzdata"
-
-	"pgha/internal/pg/pgbackrest"
 )
+
 
 // the host may have no time zone database
 
@@ -67,9 +66,9 @@ func TestDecideReached(t *testing.T) {
 }
 
 func TestAdviseEarlierTime(t *testing.T) {
-	c := selection.Candidate{Archived: map[pgbackrest.Segment]time.Time{}}
+	c := selection.Candidate{Archived: map[wal.Segment]time.Time{}}
 	for file := range uint32(5) {
-		c.Archived[pgbackrest.Segment{Timeline: 1, File: file}] = time.Unix(int64(file), 0)
+		c.Archived[wal.Segment{Timeline: 1, File: file}] = time.Unix(int64(file), 0)
 	}
 	err := adviseEarlierTime(c, exitErrorFromLog(`FATAL:  could not restore file "000000010000000000000003" from archive`))
 	if !strings.Contains(err.Error(), "archived at 1970-01-01 00:00:02+00") {

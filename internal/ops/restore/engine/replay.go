@@ -5,17 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
-	"strconv"
-	"strings"
-	"time"
-
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/restore/locate"
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
 )
+
 
 // maxPreparedXacts bounds the max_prepared_transactions that a recovery tries.
 const maxPreparedXacts = 1 << 16
@@ -74,7 +75,7 @@ func (r *Recovery) replayOnce(ctx context.Context, set map[string]string) (*Serv
 
 // stopBefore returns the settings that end a recovery before the first record at or after a position.
 func stopBefore(lsn uint64) map[string]string {
-	return map[string]string{"recovery_target_lsn": target.FormatLSN(lsn), "recovery_target_inclusive": "off"}
+	return map[string]string{"recovery_target_lsn": wal.FormatLSN(lsn), "recovery_target_inclusive": "off"}
 }
 
 // replayToPosition replays the records that begin before a position.
@@ -159,7 +160,7 @@ func (r *Recovery) replayToTime(ctx context.Context, plan selection.Plan, c sele
 func describeStop(found locate.Result) (warning string) {
 	if found.Stepped {
 		warning = "the primary's clock was wrong for a while, so the restore went by the position of that time, " +
-			target.FormatLSN(found.Stops[0].Position)
+			wal.FormatLSN(found.Stops[0].Position)
 	}
 	if found.Ahead > 0 {
 		warning = message.JoinWarnings(warning, fmt.Sprintf("the primary's clock was about %s ahead of the repository's at that time: "+

@@ -7,13 +7,14 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/pgdata"
+	"pgha/internal/pg/pgtool"
 	"slices"
 	"strconv"
 	"strings"
-
-	"pgha/internal/base/fsx"
-	"pgha/internal/pg/pgtool"
 )
+
 
 // maxOrigins is the number of replication origins that a recovery can track; each subscription has one.
 // pg_control does not record the cluster's limit, and a high one costs little memory.
@@ -46,7 +47,7 @@ func WithoutJobLibraries(preload string) string {
 }
 
 // scratchSettings returns the settings of a temporary, isolated server that recovers a backup.
-func scratchSettings(control pgtool.Control, preload string, readOnly bool) map[string]string {
+func scratchSettings(control pgdata.Control, preload string, readOnly bool) map[string]string {
 	set := map[string]string{
 		// Override the paths and addresses in the backup's configuration.
 		"config_file": os.DevNull, "listen_addresses": "", "port": fmt.Sprint(Port), "unix_socket_permissions": "0700",
@@ -76,7 +77,7 @@ func scratchSettings(control pgtool.Control, preload string, readOnly bool) map[
 
 // durableSettings returns the settings of a recovery whose data will go live. Its writes must be durable and use the WAL settings
 // from pg_control.
-func durableSettings(control pgtool.Control, preload string) map[string]string {
+func durableSettings(control pgdata.Control, preload string) map[string]string {
 	set := scratchSettings(control, preload, false)
 	for _, name := range []string{"fsync", "synchronous_commit", "full_page_writes"} {
 		set[name] = "on"

@@ -5,12 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
-	"strings"
-	"time"
-
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgsession"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/restore/datadirs"
 	"pgha/internal/ops/restore/external"
@@ -19,7 +16,11 @@ import (
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
+	"regexp"
+	"strings"
+	"time"
 )
+
 
 // verify checks that a recovery has reached its target, and that every database accepts a session and has the files of its
 // relations. unreadable describes the databases that fail; the result's warning includes that text.
@@ -97,7 +98,7 @@ func (s *Server) newTimeline(ctx context.Context) (timeline uint32, start uint64
 	if err != nil {
 		return 0, 0, err
 	}
-	file, err := pgbackrest.ParseSegment(names[0])
+	file, err := wal.ParseSegment(names[0])
 	if err != nil {
 		return 0, 0, err
 	}
@@ -105,7 +106,7 @@ func (s *Server) newTimeline(ctx context.Context) (timeline uint32, start uint64
 	if err != nil {
 		return 0, 0, fmt.Errorf("read where the recovery ended: %w", err)
 	}
-	fork, err := pgbackrest.ParseHistory(text)
+	fork, err := wal.ParseFork(text)
 	return file.Timeline, fork.LSN, err
 }
 

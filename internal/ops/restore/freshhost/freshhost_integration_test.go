@@ -6,10 +6,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"strings"
-	"testing"
-	"time"
-
+	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/archivewal"
 	"pgha/internal/ops/restore/engine"
 	"pgha/internal/ops/restore/target"
@@ -18,7 +15,11 @@ import (
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/restoretest"
 	"pgha/tests/kit/safety"
+	"strings"
+	"testing"
+	"time"
 )
+
 
 func TestFreshHostRestoresLostDatabase(t *testing.T) {
 	s := restoretest.Start(t)
@@ -108,5 +109,5 @@ func newFreshHost(f *restoretest.Fixture) FreshHost {
 		Dir: filepath.Join(f.Dir, "postgres", "15"), RunDir: filepath.Join(f.Dir, "run"), BinDir: f.Bin,
 		UID: int(f.User.Uid), GID: int(f.User.Gid), Command: f.Command,
 	}
-	return FreshHost{Workspace: w, Engine: f.Repository, SegmentSize: pgbackrest.DefaultSegmentSize}
+	return FreshHost{Workspace: w, Engine: f.Repository, SegmentSize: wal.DefaultSegmentSize}
 }

@@ -95,7 +95,7 @@ func (c *coordinator) saveFinished(ctx context.Context, run *ops.Run, state rest
 // awaitStatusCleared waits until the status reflects the completed restore.
 func awaitStatusCleared(ctx context.Context, n *node.Node) {
 	start := time.Now()
-	for n.World().Restoring != nil && time.Since(start) < ops.QuorumTimeout && poll.Sleep(ctx, 50*time.Millisecond) {
+	for n.World().RestoreUnfinished() && time.Since(start) < ops.QuorumTimeout && poll.Sleep(ctx, 50*time.Millisecond) {
 		n.Wake()
 	}
 }

@@ -5,8 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"time"
-
+	"pgha/internal/base/pgdata"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node/datasafety"
 	"pgha/internal/ops/restore/datadirs"
@@ -16,7 +15,9 @@ import (
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgtool"
+	"time"
 )
+
 
 // If a host has no space for a second copy, or its data cannot be moved aside, a delta restore overwrites the live data.
 // Afterwards only the states in the repository are recoverable.
@@ -25,7 +26,7 @@ import (
 func (op operation) isOverwriting() bool { return op.Discard && op.Phase == phaseSwap }
 
 // checkOverwrite checks, while the data is still intact, that the archived WAL reaches the recovery target.
-func (r *replacer) checkOverwrite(ctx context.Context, op operation, control pgtool.Control) error {
+func (r *replacer) checkOverwrite(ctx context.Context, op operation, control pgdata.Control) error {
 	plan, err := r.planOverwrite(ctx, op.Target)
 	if err == nil {
 		_, err = r.withRemainingWAL(ctx, op, plan) // only for its checks

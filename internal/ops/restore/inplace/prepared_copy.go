@@ -100,7 +100,7 @@ func (r *replacer) catchUp(ctx context.Context, rec *engine.Recovery, timeline u
 func (r *replacer) holdPrepared(id string, claim *node.Claim) {
 	defer claim.Release()
 	for exists := true; exists && poll.Sleep(r.jobs.DaemonContext(), claimInterval); {
-		hasBegun := r.n.World().Restoring != nil
+		hasBegun := r.n.World().RestoreUnfinished()
 		claim.Update(func(needs *api.Claim) { needs.Scratch = !hasBegun })
 		r.leftovers.mu.Lock()
 		exists = r.leftovers.prepared.id == id

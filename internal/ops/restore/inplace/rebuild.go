@@ -7,8 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
-
+	"pgha/internal/base/pgdata"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops/restore/datadirs"
@@ -19,7 +19,10 @@ import (
 	"pgha/internal/ops/restore/worker"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgtool"
+	"strings"
 )
+
+
 
 // rebuild builds the requested state, normally next to this node's data.
 func (r *replacer) rebuild(ctx context.Context, _ node.None) (out engine.Result, err error) {
@@ -70,7 +73,7 @@ func (r *replacer) rebuild(ctx context.Context, _ node.None) (out engine.Result,
 const cleanShutdown = "shut down"
 
 // archiveRemainingWAL archives the WAL that the stopped primary has left, so that its last state can be restored.
-func (r *replacer) archiveRemainingWAL(ctx context.Context, op operation) (control pgtool.Control, err error) {
+func (r *replacer) archiveRemainingWAL(ctx context.Context, op operation) (control pgdata.Control, err error) {
 	if control, err = r.disk.ReadControl(ctx); err != nil {
 		return control, err
 	}
@@ -112,7 +115,7 @@ func (r *replacer) resumeFormer(ctx context.Context, op operation) (engine.Resul
 }
 
 // completeCopy finishes the copy of [PrepareTask] after the primary has stopped, or restores one if there is none.
-func (r *replacer) completeCopy(ctx context.Context, op operation, control pgtool.Control) (out engine.Result, err error) {
+func (r *replacer) completeCopy(ctx context.Context, op operation, control pgdata.Control) (out engine.Result, err error) {
 	t, ready := op.Target, r.leftovers.takePrepared(op.ID)
 	rec := r.newCopy(ctx, selection.Plan{To: t})
 	// A promotion during the copy may have taken the same timeline number.
@@ -154,13 +157,13 @@ func (r *replacer) completeCopy(ctx context.Context, op operation, control pgtoo
 }
 
 // archivedEnd is where the archived WAL of a cleanly stopped primary ends: its shutdown checkpoint is in a new file.
-func archivedEnd(control pgtool.Control) (uint64, error) {
-	checkpoint, err := pgbackrest.ParseLSN(control.Checkpoint)
+func archivedEnd(control pgdata.Control) (uint64, error) {
+	checkpoint, err := wal.ParseLSN(control.Checkpoint)
 	return checkpoint / control.SegmentSize * control.SegmentSize, err
 }
 
 // checkLastWALArchived refuses a restore to the latest state if the repository lacks the stopped primary's last WAL file.
-func checkLastWALArchived(plan selection.Plan, control pgtool.Control) error {
+func checkLastWALArchived(plan selection.Plan, control pgdata.Control) error {
 	if !plan.To.IsLatest() {
 		return nil
 	}
@@ -180,13 +183,13 @@ func (r *replacer) newCopy(ctx context.Context, plan selection.Plan) *engine.Rec
 
 // pushPendingWAL archives the WAL that a stopped primary left unarchived.
 func pushPendingWAL(ctx context.Context, e selection.Repository, dataDir string) error {
-	wal := filepath.Join(dataDir, "pg_wal")
-	ready, err := datadirs.List(filepath.Join(wal, "archive_status"), "*.ready")
+	walDir := filepath.Join(dataDir, "pg_wal")
+	ready, err := datadirs.List(filepath.Join(walDir, "archive_status"), "*.ready")
 	if err != nil {
 		return fmt.Errorf("list unarchived WAL: %w", err)
 	}
 	for _, statusFile := range ready {
-		file := filepath.Join(wal, strings.TrimSuffix(filepath.Base(statusFile), ".ready"))
+		file := filepath.Join(walDir, strings.TrimSuffix(filepath.Base(statusFile), ".ready"))
 		if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
 			continue // the database is damaged
 		}

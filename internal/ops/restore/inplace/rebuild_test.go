@@ -2,19 +2,22 @@ package inplace
 
 import (
 	"path/filepath"
-	"testing"
-
+	"pgha/internal/base/pgdata"
+	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/datadirs"
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgtool"
 	"pgha/tests/kit/restoretest"
+	"testing"
 )
 
+
+
 func TestDecideComplete(t *testing.T) {
-	const size = pgbackrest.DefaultSegmentSize
-	stopped := pgtool.Control{Checkpoint: "0/9000028", Timeline: 2, SegmentSize: size}
+	const size = wal.DefaultSegmentSize
+	stopped := pgdata.Control{Checkpoint: "0/9000028", Timeline: 2, SegmentSize: size}
 	for name, tc := range map[string]struct {
 		to       target.Target
 		timeline uint32

@@ -3,8 +3,8 @@ package inplace
 import (
 	"context"
 	"path/filepath"
-
 	"pgha/api"
+	"pgha/internal/base/pgdata"
 	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -16,6 +16,7 @@ import (
 	"pgha/internal/ops/restore/worker"
 	"pgha/internal/pg/pgtool"
 )
+
 
 // replacer serves the tasks of a restore on this node: it stops PostgreSQL, builds the restored data and puts it in place.
 type replacer struct {
@@ -116,7 +117,7 @@ func (r *replacer) handleHalt(ctx context.Context, _ node.None) (out HaltResult,
 	}
 	control, err := r.disk.ReadControl(ctx)
 	if control.Timeline == 0 || state.Current.Rescue != nil && !r.disk.HasDatabase() {
-		control = pgtool.Control{Timeline: r.planner.ArchivedTimeline(ctx)}
+		control = pgdata.Control{Timeline: r.planner.ArchivedTimeline(ctx)}
 	}
 	out = HaltResult{worker.Now(r.n).UTC(), control.Timeline, control.SegmentSize, control.State == cleanShutdown}
 	return out, err

@@ -4,12 +4,9 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"testing"
-	"testing/synctest"
-	"time"
-
 	"pgha/internal/base/poll"
 	"pgha/internal/base/stall"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -20,7 +17,11 @@ import (
 	"pgha/internal/ops/restore/worker"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/restoretest"
+	"testing"
+	"testing/synctest"
+	"time"
 )
+
 
 // A restore begins by listing WAL, which takes minutes in a large repository.
 func TestTasksAllowSlowListing(t *testing.T) { synctest.Test(t, testTasksAllowSlowListing) }
@@ -45,7 +46,7 @@ func testTasksAllowSlowListing(t *testing.T) {
 	deps.Disk = worker.NewDisk(n, deps.Postgres, deps.Jobs)
 	deps.Planner = planner.New(n, planner.Sources{Current: func() selection.Repository { return repo }, Restores: deps.Store, Disk: deps.Disk})
 	deps.Jobs.Open()
-	deps.Store.SetCached(restoreState{Current: &operation{SegmentSize: pgbackrest.DefaultSegmentSize}})
+	deps.Store.SetCached(restoreState{Current: &operation{SegmentSize: wal.DefaultSegmentSize}})
 	New(n, deps).RegisterTasks()
 	sidecopy.NewKeeper(n, deps.Jobs, deps.Disk, deps.Planner).RegisterTasks()
 	m := cluster.Member{Name: "n1"}

@@ -4,14 +4,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
-
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/wal"
 	"pgha/internal/node"
 	"pgha/internal/ops/restore/datadirs"
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/pg/pgbackrest"
+	"slices"
 )
+
 
 // highestTimeline returns the cluster's highest timeline ID known to this node. The promotion may have happened on another node.
 func (r *replacer) highestTimeline(ctx context.Context) (highest uint32) {
@@ -46,7 +47,7 @@ func (r *replacer) timelineStatus(ctx context.Context, _ node.None) (out Timelin
 	if err != nil {
 		return out, fmt.Errorf("ask for the timeline: %w", err)
 	}
-	s, err := pgbackrest.ParseSegment(file)
+	s, err := wal.ParseSegment(file)
 	if err != nil {
 		return out, err
 	}
@@ -61,7 +62,7 @@ func (r *replacer) timelineStatus(ctx context.Context, _ node.None) (out Timelin
 	}
 	for _, repo := range info.Repos { // a node's repository may still be catching up
 		archive, listErr := e.Archive(ctx, repo.Number, info.Backups[len(info.Backups)-1].Archive)
-		if _, hasHistory := archive.Forks[s.Timeline]; hasHistory && archive.LastFileStart(s.Timeline, pgbackrest.DefaultSegmentSize) > 0 {
+		if _, hasHistory := archive.Forks[s.Timeline]; hasHistory && archive.LastFileStart(s.Timeline, wal.DefaultSegmentSize) > 0 {
 			return TimelineStatus{s.Timeline, true}, nil
 		}
 		err = cmp.Or(err, listErr)
@@ -71,7 +72,7 @@ func (r *replacer) timelineStatus(ctx context.Context, _ node.None) (out Timelin
 
 // decideResumable reports whether former data can be resumed. An interrupted undo may have begun a timeline there whose ID has
 // since been reused, and the repository would confuse the two.
-func decideResumable(stoppedOn uint32, local map[uint32]pgbackrest.Fork, stored pgbackrest.Archive) bool {
+func decideResumable(stoppedOn uint32, local map[uint32]wal.Fork, stored pgbackrest.Archive) bool {
 	for t, fork := range local {
 		if other, ok := stored.Forks[t]; t > stoppedOn && ok && other != fork {
 			return false
@@ -86,7 +87,7 @@ func (r *replacer) canResumeFormer(ctx context.Context, data string, stoppedOn u
 	if err != nil {
 		return false, err
 	}
-	local := map[uint32]pgbackrest.Fork{}
+	local := map[uint32]wal.Fork{}
 	for _, t := range all {
 		if t <= stoppedOn {
 			continue
@@ -95,7 +96,7 @@ func (r *replacer) canResumeFormer(ctx context.Context, data string, stoppedOn u
 		if err != nil {
 			return false, fmt.Errorf("list timelines: %w", err)
 		}
-		local[t], err = pgbackrest.ParseHistory(text)
+		local[t], err = wal.ParseFork(text)
 		if err != nil {
 			return false, err
 		}

@@ -4,9 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"time"
-
 	"pgha/internal/base/poll"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/restore/archivewal"
 	"pgha/internal/ops/restore/heartbeat"
@@ -14,7 +13,9 @@ import (
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
+	"time"
 )
+
 
 // pendingWALTimeout bounds the wait for WAL that the primary has and the repository still lacks.
 const pendingWALTimeout = 30 * time.Second
@@ -97,14 +98,14 @@ func (p *Planner) planWithPendingWAL(ctx context.Context, s selection.Selector, 
 
 // archiveIfPresent archives the primary's current WAL if the primary has the file, and reports whether it did.
 // A dry run needs this too, because it supplies the plan that the operator confirms.
-func (p *Planner) archiveIfPresent(ctx context.Context, file pgbackrest.Segment) bool {
+func (p *Planner) archiveIfPresent(ctx context.Context, file wal.Segment) bool {
 	present, _ := p.primaryHasWAL(ctx, file)
 	return present && archivewal.On(ctx, p.n, p.n.World().View.Leader) == nil
 }
 
 // primaryHasWAL reports whether a WAL file is in the primary's pg_wal, and whether it waits for the archiver.
 // Both are false if the primary does not answer.
-func (p *Planner) primaryHasWAL(ctx context.Context, file pgbackrest.Segment) (present, queued bool) {
+func (p *Planner) primaryHasWAL(ctx context.Context, file wal.Segment) (present, queued bool) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeat.Timeout)
 	defer cancel()
 	member, err := p.n.Member(p.n.World().View.Leader)

@@ -2,10 +2,7 @@ package planner
 
 import (
 	"log/slog"
-	"strings"
-	"testing"
-	"time"
-
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -13,24 +10,28 @@ import (
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/restoretest"
+	"strings"
+	"testing"
+	"time"
 )
+
 
 // A rolled-back upgrade leaves two restorable archives of the same major version. A time between the first archive's last WAL and
 // the second's first backup must be refused, not replaced by another state.
 func TestPlanRecoveryAfterUpgradeRollback(t *testing.T) {
 	at := func(clock string) time.Time { return restoretest.Date(t, "2026-12-21 "+clock+":00+00") }
-	wal := func(timeline, file uint32) pgbackrest.Segment {
-		return pgbackrest.Segment{Timeline: timeline, File: file}
+	segment := func(timeline, file uint32) wal.Segment {
+		return wal.Segment{Timeline: timeline, File: file}
 	}
 	backup := func(archive, clock string, timeline, file uint32) pgbackrest.Backup {
 		return pgbackrest.Backup{Label: archive, Repo: 1, Full: true, Archive: archive, Start: at(clock),
-			Stop: at(clock), From: wal(timeline, file), To: wal(timeline, file)}
+			Stop: at(clock), From: segment(timeline, file), To: segment(timeline, file)}
 	}
 	all := restoretest.ListOnlyRepository{
 		Backups: []pgbackrest.Backup{backup("15-1", "02:00", 1, 2), backup("17-2", "10:00", 1, 9), backup("15-3", "14:00", 2, 6)},
 		Archives: map[string]pgbackrest.Archive{
-			"15-1": {Segments: map[pgbackrest.Segment]time.Time{wal(1, 2): at("02:00"), wal(1, 3): at("06:00"), wal(1, 4): at("09:00")}},
-			"15-3": {Segments: map[pgbackrest.Segment]time.Time{wal(2, 5): at("13:00"), wal(2, 6): at("14:00"), wal(2, 7): at("15:00")}},
+			"15-1": {Segments: map[wal.Segment]time.Time{segment(1, 2): at("02:00"), segment(1, 3): at("06:00"), segment(1, 4): at("09:00")}},
+			"15-3": {Segments: map[wal.Segment]time.Time{segment(2, 5): at("13:00"), segment(2, 6): at("14:00"), segment(2, 7): at("15:00")}},
 		},
 	}
 	noNewBackup := all // no backup since the rollback
@@ -71,4 +72,4 @@ func TestPlanRecoveryAfterUpgradeRollback(t *testing.T) {
 type firstRestore struct{}
 
 func (firstRestore) Forks() []selection.Fork { return nil }
-func (firstRestore) SegmentSize() uint64     { return pgbackrest.DefaultSegmentSize }
+func (firstRestore) SegmentSize() uint64     { return wal.DefaultSegmentSize }

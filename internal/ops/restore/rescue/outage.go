@@ -22,7 +22,7 @@ func ObserveOutage(ctx context.Context, n *node.Node, answersTasks func(cluster.
 		members := slices.DeleteFunc(slices.Clone(w.Members), func(m cluster.Member) bool { return m.Role != cluster.RoleData })
 		reports := n.Peers.FetchReports(ctx, members)
 		reports[n.Config.Name] = n.Report(ctx)
-		if w.Restoring == nil && isStillReading(reports) && time.Since(start) < firstReadTimeout && poll.Sleep(ctx, time.Second) {
+		if !w.RestoreUnfinished() && isStillReading(reports) && time.Since(start) < firstReadTimeout && poll.Sleep(ctx, time.Second) {
 			continue
 		}
 		for _, m := range members {

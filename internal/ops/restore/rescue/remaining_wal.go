@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-
 	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgdata"
@@ -18,6 +17,7 @@ import (
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
 )
+
 
 // The newest commits are only in pg_wal, which often outlasts the rest of a data directory. A rescue to the latest state replays them
 // after the archive. It does not archive the unfinished last file while it can still be cancelled: a node that is then repaired would
@@ -34,7 +34,7 @@ func (o *ownWAL) addTo(ctx context.Context, r *api.Repository, dataDir string) {
 	if info, err := patroni.InspectDataDir(dataDir); err != nil || !hasOwnWAL(info) {
 		return
 	}
-	last, err := pgdata.LastWAL(ctx, dataDir)
+	last, err := pgdata.FindLastWAL(ctx, dataDir)
 	if err != nil {
 		return
 	}
@@ -43,7 +43,7 @@ func (o *ownWAL) addTo(ctx context.Context, r *api.Repository, dataDir string) {
 		return
 	}
 	if o.end != r.OwnWAL || o.archived != r.End() { // a backlog may have gigabytes
-		run, err := pgdata.WALAfter(ctx, dataDir, r.Timeline, r.LSN, last.Timeline)
+		run, err := pgdata.FindWALAfter(ctx, dataDir, uint32(r.Timeline), r.LSN, last.Timeline)
 		*o = ownWAL{continued: endOf(run)}
 		if err == nil {
 			o.end, o.archived = r.OwnWAL, r.End()
@@ -57,18 +57,18 @@ func hasOwnWAL(info patroni.DataDirInfo) bool {
 	return info.Unfinished == "" || info.Unfinished == patroni.OperationReplay
 }
 
-func endOf(run pgdata.WALRemains) gate.Position {
-	return gate.Position{Timeline: run.Timeline, LSN: run.LSN}
+func endOf(run pgdata.WALRun) gate.Position {
+	return gate.Position{Timeline: int(run.Timeline), LSN: run.LSN}
 }
 
 // FindRemainingWAL returns the WAL in a data directory that continues a plan, and how far both get.
-func FindRemainingWAL(ctx context.Context, plan selection.Plan, dataDir string) (run pgdata.WALRemains, reach gate.Position, err error) {
+func FindRemainingWAL(ctx context.Context, plan selection.Plan, dataDir string) (run pgdata.WALRun, reach gate.Position, err error) {
 	archived := describeRepository(plan, nil).End()
 	info, err := patroni.InspectDataDir(dataDir)
 	if err != nil || !hasOwnWAL(info) {
 		return run, archived, err
 	}
-	run, err = pgdata.WALAfter(ctx, dataDir, archived.Timeline, archived.LSN, int(plan.First().Timeline))
+	run, err = pgdata.FindWALAfter(ctx, dataDir, uint32(archived.Timeline), archived.LSN, plan.First().Timeline)
 	return run, api.NewestPosition(archived, endOf(run)), err
 }
 
@@ -107,7 +107,7 @@ func (r Rescue) ExtendPlan(ctx context.Context, plan selection.Plan, w engine.Wo
 
 // archiveFinishedFiles keeps the archive free of a gap: the restored timeline repeats only the unfinished last file.
 // The rescue does not depend on it, and the full backup that follows closes any gap.
-func archiveFinishedFiles(ctx context.Context, plan selection.Plan, run pgdata.WALRemains) {
+func archiveFinishedFiles(ctx context.Context, plan selection.Plan, run pgdata.WALRun) {
 	finished := run.Files
 	if len(finished) > 0 && run.LSN%plan.SegmentSize != 0 {
 		finished = finished[:len(finished)-1]

@@ -3,11 +3,9 @@ package rescue
 import (
 	"context"
 	"errors"
-	"sync/atomic"
-	"time"
-
 	"pgha/api"
 	"pgha/internal/base/schedule"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops/restore/message"
@@ -17,7 +15,10 @@ import (
 	"pgha/internal/ops/restore/worker"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/pgbackrest"
+	"sync/atomic"
+	"time"
 )
+
 
 const (
 	repositoryInterval = 10 * time.Second
@@ -123,7 +124,7 @@ func describeRepository(plan selection.Plan, err error) api.Repository {
 	last := plan.LastReached()
 	out := api.Repository{
 		State: api.RepositoryRestorable, From: selection.RestorableFrom(plan.First().Backup), LastWAL: last.File.String(), Until: last.At,
-		Timeline: int(last.File.Timeline), LSN: (selection.SegmentNumber(last.File, plan.SegmentSize) + 1) * plan.SegmentSize,
+		Timeline: int(last.File.Timeline), LSN: (last.File.Number(plan.SegmentSize) + 1) * plan.SegmentSize,
 	}
 	for _, c := range plan.Candidates {
 		if from := selection.RestorableFrom(c.Backup); from.Before(out.From) {

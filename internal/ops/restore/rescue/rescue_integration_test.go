@@ -6,8 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"testing"
-
+	"pgha/internal/base/wal"
 	"pgha/internal/gate"
 	"pgha/internal/ops/restore/archivewal"
 	"pgha/internal/ops/restore/datadirs"
@@ -19,7 +18,9 @@ import (
 	"pgha/tests/kit/restoretest"
 	"pgha/tests/kit/safety"
 	"pgha/tests/kit/wait"
+	"testing"
 )
+
 
 // TestRescueReplaysRemainingWAL restores from a data directory that has nothing but pg_wal.
 func TestRescueReplaysRemainingWAL(t *testing.T) {
@@ -79,7 +80,7 @@ func workspaceOf(f *restoretest.Fixture) engine.Workspace {
 
 func planOf(t *testing.T, f *restoretest.Fixture, to target.Target) selection.Plan {
 	t.Helper()
-	plan, err := selection.Selector{SegmentSize: pgbackrest.DefaultSegmentSize}.Plan(t.Context(), f.Repository, to)
+	plan, err := selection.Selector{SegmentSize: wal.DefaultSegmentSize}.Plan(t.Context(), f.Repository, to)
 	must.Succeed(t, err)
 	return plan
 }

@@ -2,11 +2,8 @@ package rescue
 
 import (
 	"fmt"
-	"strings"
-	"testing"
-	"time"
-
 	"pgha/api"
+	"pgha/internal/base/wal"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -15,7 +12,11 @@ import (
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/restoretest"
+	"strings"
+	"testing"
+	"time"
 )
+
 
 func emptyNode(timeline int, lsn uint64) DataNode {
 	return DataNode{InService: true, Data: api.DataDirMissing,
@@ -88,14 +89,14 @@ func TestDescribeRepository(t *testing.T) {
 	for _, size := range []uint64{1 << 20, 16 << 20, 64 << 20} {
 		for missing, wantLast := range map[uint32]uint64{0: 5, 5: 4, 4: 3, 3: 2, 2: 0} {
 			stored := pgbackrest.Archive{
-				Segments: map[pgbackrest.Segment]time.Time{}, Forks: map[uint32]pgbackrest.Fork{2: {Parent: 1, LSN: 4 * size}},
+				Segments: map[wal.Segment]time.Time{}, Forks: map[uint32]wal.Fork{2: {Parent: 1, LSN: 4 * size}},
 			}
 			for file := uint32(2); file <= 5; file++ {
 				if file != missing {
-					stored.Segments[pgbackrest.Segment{Timeline: file / 2, File: file}] = time.Unix(int64(file), 0)
+					stored.Segments[wal.Segment{Timeline: file / 2, File: file}] = time.Unix(int64(file), 0)
 				}
 			}
-			first := pgbackrest.Segment{Timeline: 1, File: 2}
+			first := wal.Segment{Timeline: 1, File: 2}
 			e := restoretest.ListOnlyRepository{
 				Backups:  []pgbackrest.Backup{{Repo: 1, From: first, To: first, StopLSN: 2*size + 99, Archive: "15-1"}},
 				Archives: map[string]pgbackrest.Archive{"15-1": stored},

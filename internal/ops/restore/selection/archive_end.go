@@ -1,16 +1,17 @@
 package selection
 
 import (
-	"slices"
-
+	"pgha/internal/base/wal"
 	"pgha/internal/pg/pgbackrest"
+	"slices"
 )
+
 
 // lastReached returns the last WAL file that a replay from a backup along a timeline reaches.
 func (a *archive) lastReached(b pgbackrest.Backup, timeline uint32, size uint64) LastWAL {
 	files := a.filesOn(timeline, size)
 	var last LastWAL
-	for number := SegmentNumber(b.From, size); ; number++ {
+	for number := b.From.Number(size); ; number++ {
 		file, found := files[number]
 		if !found {
 			return last
@@ -28,14 +29,14 @@ func (p Plan) LastReached() LastWAL {
 // candidatesBeforeGap returns the newest backup that has its own WAL, for a replay that ends at the first missing file. If it is suspect,
 // the older ones that get as far follow.
 func (a *archive) candidatesBeforeGap(backups []pgbackrest.Backup, timeline uint32, size uint64) (out []Candidate) {
-	var reached pgbackrest.Segment
+	var reached wal.Segment
 	for _, b := range slices.Backward(backups) {
 		last := a.lastReached(b, timeline, size).File
 		if SegmentBefore(last, b.To) || len(out) > 0 && last != reached {
 			continue
 		}
 		reached = last
-		end := SegmentNumber(last, size) * size
+		end := last.Number(size) * size
 		out = append(out, Candidate{b, History{Timeline: last.Timeline}, end - min(end, size), a.Segments, a})
 		if !b.IsSuspect() {
 			break

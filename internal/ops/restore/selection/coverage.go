@@ -2,14 +2,15 @@ package selection
 
 import (
 	"fmt"
-	"slices"
-	"time"
-
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
+	"slices"
+	"time"
 )
+
 
 // coverage lists a repository's backups and WAL gaps.
 type coverage struct {
@@ -36,7 +37,7 @@ func errNoBackup() error {
 // MissingWALError is the refusal of a target beyond a gap in the archive.
 type MissingWALError struct {
 	error
-	First pgbackrest.Segment
+	First wal.Segment
 }
 
 // Unwrap returns the refusal for the operator.

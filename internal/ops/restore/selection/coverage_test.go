@@ -1,32 +1,31 @@
 package selection
 
 import (
+	"pgha/internal/base/wal"
+	"pgha/internal/ops/restore/target"
+	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/kit/restoretest"
 	"strings"
 	"testing"
 	"time"
-
-	"pgha/internal/ops/restore/target"
-	"pgha/tests/kit/restoretest"
-
 	_ "time/tzdata"
-
-	"pgha/internal/pg/pgbackrest"
 )
+
 
 // the host may have no time zone database
 
 func TestDecideBaseBackups(t *testing.T) {
-	wal := func(timeline, file uint32) pgbackrest.Segment {
-		return pgbackrest.Segment{Timeline: timeline, File: file}
+	segment := func(timeline, file uint32) wal.Segment {
+		return wal.Segment{Timeline: timeline, File: file}
 	}
 	at := func(clock string) time.Time { return restoretest.Date(t, "2026-12-21 "+clock+":00+00") }
 	backup := func(label, stop string, timeline, file uint32) pgbackrest.Backup {
-		return pgbackrest.Backup{Label: label, Stop: at(stop), From: wal(timeline, file), To: wal(timeline, file)}
+		return pgbackrest.Backup{Label: label, Stop: at(stop), From: segment(timeline, file), To: segment(timeline, file)}
 	}
 	sun, mon := backup("sun", "02:04", 1, 10), backup("mon", "09:40", 1, 40)
 	both := []pgbackrest.Backup{sun, mon}
-	between := pgbackrest.Gap{First: wal(1, 20), Last: wal(1, 29), After: at("09:10"), Before: at("09:31")}
-	atEnd := pgbackrest.Gap{First: wal(1, 50), Last: wal(1, 51), After: at("10:10")}
+	between := pgbackrest.Gap{First: segment(1, 20), Last: segment(1, 29), After: at("09:10"), Before: at("09:31")}
+	atEnd := pgbackrest.Gap{First: segment(1, 50), Last: segment(1, 51), After: at("10:10")}
 	for _, tc := range []struct {
 		name string
 		to   target.Target
@@ -57,9 +56,9 @@ func TestDecideBaseBackups(t *testing.T) {
 		{name: "a gap at the end, for a time before it", to: target.Target{At: at("10:00")},
 			coverage: coverage{backups: both, gaps: []pgbackrest.Gap{atEnd}}, want: "mon sun"},
 		{name: "a gap in the only backup", coverage: coverage{backups: both[:1],
-			gaps: []pgbackrest.Gap{{First: wal(1, 10), Last: wal(1, 10)}}}, err: "WAL is missing: make a full backup"},
+			gaps: []pgbackrest.Gap{{First: segment(1, 10), Last: segment(1, 10)}}}, err: "WAL is missing: make a full backup"},
 		{name: "a gap in the first backup", to: target.Target{At: at("09:00")}, coverage: coverage{backups: both,
-			gaps: []pgbackrest.Gap{{First: wal(1, 10), Last: wal(1, 10)}}}, err: "choose a time from 2026-12-21 09:40:01+00 on"},
+			gaps: []pgbackrest.Gap{{First: segment(1, 10), Last: segment(1, 10)}}}, err: "choose a time from 2026-12-21 09:40:01+00 on"},
 	} {
 		got, err := decideBaseBackups(tc.to, tc.coverage)
 		var labels []string

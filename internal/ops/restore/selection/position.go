@@ -1,17 +1,18 @@
 package selection
 
 import (
-	"slices"
-
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
+	"slices"
 )
+
 
 // UnarchivedError is the refusal of a position whose WAL file is not in the repository.
 type UnarchivedError struct {
 	error
-	File pgbackrest.Segment
+	File wal.Segment
 }
 
 // Unwrap returns the refusal for the operator.
@@ -25,7 +26,7 @@ func (a *archive) backupsFor(p target.Position, size uint64) ([]pgbackrest.Backu
 	}
 	if !known {
 		refusal := cluster.Errorf(cluster.CodeBadRequest, "the repository has no WAL at %s: check the LSN and the timeline", p)
-		return nil, UnarchivedError{refusal, segmentOf(p.Timeline, p.LSN/size, size)}
+		return nil, UnarchivedError{refusal, wal.SegmentAt(p.Timeline, p.LSN/size, size)}
 	}
 	open := *a
 	open.closed = false // the position is not beyond the end
@@ -43,6 +44,6 @@ func decideBackupsBefore(p target.Position, cov coverage, size uint64) ([]pgback
 		p.LSN = cov.backups[0].StopLSN
 		return nil, cluster.Errorf(cluster.CodeBadRequest, "the oldest position is %s: there is no earlier backup", p)
 	}
-	gaps := slices.DeleteFunc(slices.Clone(cov.gaps), func(g pgbackrest.Gap) bool { return SegmentNumber(g.First, size) > p.LSN/size })
+	gaps := slices.DeleteFunc(slices.Clone(cov.gaps), func(g pgbackrest.Gap) bool { return g.First.Number(size) > p.LSN/size })
 	return decideBaseBackups(target.Target{}, coverage{usable, gaps})
 }

@@ -4,17 +4,18 @@ import (
 	"cmp"
 	"context"
 	"math"
-	"slices"
-	"strconv"
-	"strings"
-	"time"
-
+	"pgha/internal/base/wal"
 	"pgha/internal/model/clocks"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
 )
+
 
 // Selector chooses the backups and the timeline for every kind of restore.
 type Selector struct {
@@ -47,7 +48,7 @@ type Candidate struct {
 	// WALEnd is a position that a recovery to the end of the timeline must pass.
 	WALEnd uint64
 	// Archived has the times at which the WAL files were archived.
-	Archived map[pgbackrest.Segment]time.Time
+	Archived map[wal.Segment]time.Time
 	source   *archive
 }
 
@@ -245,7 +246,7 @@ func (a *archive) coverageOf(timeline uint32, size uint64, advice string) (cover
 		func(g pgbackrest.Gap) bool { return g.MissingHistory })
 	if a.closed { // later commits went to another archive, or to none
 		last := NewestWAL(a.Archive)
-		k.gaps = append(k.gaps, pgbackrest.Gap{First: last.File, Last: pgbackrest.Segment{Log: math.MaxUint32}, After: last.At})
+		k.gaps = append(k.gaps, pgbackrest.Gap{First: last.File, Last: wal.Segment{Log: math.MaxUint32}, After: last.At})
 	}
 	return k, nil
 }

@@ -2,22 +2,23 @@ package selection
 
 import (
 	"fmt"
-	"strings"
-	"testing"
-	"time"
-
+	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/restoretest"
+	"strings"
+	"testing"
+	"time"
 )
+
 
 // TestSelection: timeline 2 continues 1 after a failover at 12:00. All hosts were lost at 18:00,
 // and at 20:00 a disaster recovery to 14:00 began timeline 3.
 func TestSelection(t *testing.T) {
-	const size = pgbackrest.DefaultSegmentSize
+	const size = wal.DefaultSegmentSize
 	at := func(clock string) time.Time { return restoretest.Date(t, "2026-12-21 "+clock+":00+00") }
-	file := func(timeline, file uint32) pgbackrest.Segment {
-		return pgbackrest.Segment{Timeline: timeline, File: file}
+	file := func(timeline, file uint32) wal.Segment {
+		return wal.Segment{Timeline: timeline, File: file}
 	}
 	backup := func(label, stop string, timeline, n uint32) pgbackrest.Backup {
 		return pgbackrest.Backup{
@@ -33,7 +34,7 @@ func TestSelection(t *testing.T) {
 	restoredAt := func(clock string, from uint32) func(*state) {
 		return func(s *state) { s.Selector.Forks = []Fork{{At: at(clock), From: from, To: from + 1}} }
 	}
-	failover := func(s *state) { s.Archive.Forks[3] = pgbackrest.Fork{Parent: 2, LSN: 4*size + 500} }
+	failover := func(s *state) { s.Archive.Forks[3] = wal.Fork{Parent: 2, LSN: 4*size + 500} }
 	copied := func(s *state) {
 		for file := range s.Segments {
 			s.Segments[file], s.HistoryTimes[file.Timeline] = at("23:00"), at("23:00")
@@ -85,15 +86,15 @@ func TestSelection(t *testing.T) {
 		{name: "latest is in no former repository", change: func(s *state) { s.Closed = true },
 			refusal: "missing from 2026-12-21 21:00:00"},
 		{name: "skipped timeline numbers", want: "again/11 morning/11", other: true, change: func(s *state) {
-			s.Archive.Forks[11], s.Segments[file(11, 6)] = pgbackrest.Fork{Parent: 3, LSN: 6 * size}, at("22:00")
+			s.Archive.Forks[11], s.Segments[file(11, 6)] = wal.Fork{Parent: 3, LSN: 6 * size}, at("22:00")
 		}},
 	} {
 		s := state{Selector{SegmentSize: size}, pgbackrest.Archive{
-			Segments: map[pgbackrest.Segment]time.Time{
+			Segments: map[wal.Segment]time.Time{
 				file(1, 1): at("10:00"), file(1, 2): at("12:00"), file(2, 3): at("12:02"), file(2, 4): at("14:01"),
 				file(2, 5): at("17:00"), file(2, 6): at("17:59"), file(3, 4): at("20:01"), file(3, 5): at("21:00"),
 			},
-			Forks:        map[uint32]pgbackrest.Fork{2: {Parent: 1, LSN: 3 * size}, 3: {Parent: 2, LSN: 4*size + 500, Targeted: true}},
+			Forks:        map[uint32]wal.Fork{2: {Parent: 1, LSN: 3 * size}, 3: {Parent: 2, LSN: 4*size + 500, Targeted: true}},
 			HistoryTimes: map[uint32]time.Time{2: at("20:02"), 3: at("20:00")}, // a promotion archives all history files again
 		}, []pgbackrest.Backup{backup("morning", "10:00", 1, 1), backup("evening", "17:00", 2, 5), backup("again", "21:00", 3, 5)}}
 		if tc.change != nil {

@@ -8,18 +8,20 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
-	"time"
-
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgdata"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/restore/locate"
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
+	"slices"
+	"strings"
+	"time"
 )
+
+
 
 // A restore to a time reads the WAL around that time, and gives PostgreSQL a position. Package locate has the rules.
 
@@ -36,7 +38,7 @@ type archivedWAL struct {
 	dataDir string
 	size    uint64
 	files   WALFiles
-	fetched pgbackrest.Segment
+	fetched wal.Segment
 	// oldest is the first backup that leads to the timeline.
 	oldest pgbackrest.Backup
 }
@@ -58,12 +60,12 @@ func (w *archivedWAL) Path() string { return filepath.Join(w.dataDir, "pgsql_tmp
 
 func (w *archivedWAL) close() { _ = fsx.RemoveAll(w.Path()) } // a leftover is harmless
 
-func (w *archivedWAL) fetch(ctx context.Context, repo int, file pgbackrest.Segment) error {
+func (w *archivedWAL) fetch(ctx context.Context, repo int, file wal.Segment) error {
 	if w.fetched == file {
 		return nil
 	}
 	w.close()
-	w.fetched = pgbackrest.Segment{}
+	w.fetched = wal.Segment{}
 	err := w.repository.GetFor(ctx, w.dataDir, repo, file.String(), w.Path())
 	if err == nil {
 		w.fetched = file
@@ -86,12 +88,12 @@ func (w *archivedWAL) read(ctx context.Context, number uint64, visit func(pgdata
 	if _, listed := w.files[number]; err == nil || listed && errors.Is(err, errEndOfWAL) {
 		return nil
 	}
-	return fmt.Errorf("read the WAL at %s: %w", target.FormatLSN(number*w.size), err)
+	return fmt.Errorf("read the WAL at %s: %w", wal.FormatLSN(number*w.size), err)
 }
 
 // addLateFile reports whether a file has reached the repository since the listing.
 func (w *archivedWAL) addLateFile(ctx context.Context, number uint64) bool {
-	file := segmentOf(w.from.Timeline, number, w.size)
+	file := wal.SegmentAt(w.from.Timeline, number, w.size)
 	if w.fetch(ctx, w.from.Repo, file) != nil {
 		return false
 	}
@@ -104,7 +106,7 @@ func (w *archivedWAL) locate(ctx context.Context, at, now time.Time) locate.Resu
 	defer w.close()
 	search := locate.Search{Target: at}
 	search.Read = func(number uint64, visit func(pgdata.TransactionEnd)) error { return w.read(ctx, number, visit) }
-	next := SegmentNumber(w.oldest.From, w.size)
+	next := w.oldest.From.Number(w.size)
 	for _, number := range slices.Sorted(maps.Keys(w.files)) {
 		if number < next {
 			continue
@@ -129,7 +131,7 @@ func (w *archivedWAL) locate(ctx context.Context, at, now time.Time) locate.Resu
 // LastEndBefore returns the position just after the last transaction that ends before lsn, or else the end of the backup.
 func (w *archivedWAL) LastEndBefore(ctx context.Context, lsn uint64) (position uint64, err error) {
 	defer w.close()
-	for number := (lsn - 1) / w.size; position == 0 && err == nil && number >= SegmentNumber(w.from.To, w.size); number-- {
+	for number := (lsn - 1) / w.size; position == 0 && err == nil && number >= w.from.To.Number(w.size); number-- {
 		err = w.read(ctx, number, func(end pgdata.TransactionEnd) {
 			if end.LSN < lsn {
 				position = end.LSN + 1

@@ -3,19 +3,20 @@ package selection
 import (
 	"errors"
 	"fmt"
-	"strings"
-	"testing"
-	"time"
-
+	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/restoretest"
+	"strings"
+	"testing"
+	"time"
 )
+
 
 // TestSelectionWithWrongClocks: file N is archived at N o'clock. The backups a and b end at 1:00 and 3:00, and at 4:01 a restore to 2:30
 // began timeline 2.
 func TestSelectionWithWrongClocks(t *testing.T) {
-	const size = pgbackrest.DefaultSegmentSize
+	const size = wal.DefaultSegmentSize
 	at := func(clock string) time.Time { return restoretest.Date(t, "2026-12-21 "+clock+":00+00") }
 	type state struct {
 		Selector
@@ -37,7 +38,7 @@ func TestSelectionWithWrongClocks(t *testing.T) {
 		{"a backup dated too late", "03:30Z", dateBackup(1, "22:00"), "b/1 a/1 |"},
 		{"the oldest backup dated too late", "02:00Z", dateBackup(0, "22:00"), "a/1 |"},
 		{"with its WAL", "02:30Z", func(s *state) { dateBackup(0, "22:00")(s); s.Segments[s.backups[0].To] = at("22:00") }, "a/1 |"},
-		{"a later timeline's file dated too early", "02:00Z", func(s *state) { s.Segments[segmentOf(2, 4, size)] = at("00:10") }, "a/1 |"},
+		{"a later timeline's file dated too early", "02:00Z", func(s *state) { s.Segments[wal.SegmentAt(2, 4, size)] = at("00:10") }, "a/1 |"},
 		{"a restore dated correctly", "05:00Z", restoredAt("04:01"), "a/2 |"},
 		{"a restore dated too late", "05:00Z", restoredAt("09:00"), "b/1 a/1 | a/2"},
 		{"a time that both clocks put before it", "02:00Z", restoredAt("09:00"), "a/1 |"},
@@ -48,8 +49,8 @@ func TestSelectionWithWrongClocks(t *testing.T) {
 			}, "a/1 |"},
 		{"a position", "lsn:0/4000028@1", nil, "b/1 a/1 |"},
 		{"a position on the other timeline", "lsn:0/4000028@2:15-1", nil, "a/2 |"},
-		{"a position before a gap", "lsn:0/1000100@1", func(s *state) { delete(s.Segments, segmentOf(1, 2, size)) }, "a/1 |"},
-		{"a position after a gap", "lsn:0/3000028@1", func(s *state) { delete(s.Segments, segmentOf(1, 2, size)) }, "WAL is missing"},
+		{"a position before a gap", "lsn:0/1000100@1", func(s *state) { delete(s.Segments, wal.SegmentAt(1, 2, size)) }, "a/1 |"},
+		{"a position after a gap", "lsn:0/3000028@1", func(s *state) { delete(s.Segments, wal.SegmentAt(1, 2, size)) }, "WAL is missing"},
 		{"a position in a former repository", "lsn:0/4000028@2", func(s *state) { s.Closed = true }, "a/2 |"},
 		{"a position before the backups", "lsn:0/1000000@1", nil, "the oldest position is lsn:0/1000063@1"},
 		{"a position after the WAL", "lsn:1/0@1", nil, "has no WAL at lsn:1/0@1"},
@@ -59,10 +60,10 @@ func TestSelectionWithWrongClocks(t *testing.T) {
 		{"timeline 0", "lsn:0/4000028@0", nil, "is not a position"},
 	} {
 		s := state{Selector: Selector{SegmentSize: size}}
-		s.Archive.Forks = map[uint32]pgbackrest.Fork{2: {Parent: 1, LSN: 3*size + 50, Targeted: true}}
-		s.Segments = map[pgbackrest.Segment]time.Time{segmentOf(2, 3, size): at("04:02"), segmentOf(2, 4, size): at("06:00")}
+		s.Archive.Forks = map[uint32]wal.Fork{2: {Parent: 1, LSN: 3*size + 50, Targeted: true}}
+		s.Segments = map[wal.Segment]time.Time{wal.SegmentAt(2, 3, size): at("04:02"), wal.SegmentAt(2, 4, size): at("06:00")}
 		for n := uint64(1); n <= 4; n++ {
-			file, stop := segmentOf(1, n, size), at(fmt.Sprintf("0%d:00", n))
+			file, stop := wal.SegmentAt(1, n, size), at(fmt.Sprintf("0%d:00", n))
 			s.Segments[file] = stop
 			if label := map[uint64]string{1: "a", 3: "b"}[n]; label != "" {
 				s.backups = append(s.backups, pgbackrest.Backup{

@@ -2,17 +2,18 @@ package selection
 
 import (
 	"math"
-	"time"
-
+	"pgha/internal/base/wal"
 	"pgha/internal/pg/pgbackrest"
+	"time"
 )
+
 
 // WALFiles are WAL files by their position, counted in files.
 type WALFiles map[uint64]WALFile
 
 // WALFile is an archived WAL file, with the repository that has it.
 type WALFile struct {
-	pgbackrest.Segment
+	wal.Segment
 	Repo       int
 	Repository Repository
 }
@@ -22,12 +23,12 @@ type WALFile struct {
 func (files WALFiles) Add(e Repository, repo int, a pgbackrest.Archive, timeline uint32, size uint64, since time.Time) {
 	path, first := a.PathTo(timeline), uint64(math.MaxUint64)
 	for segment, stored := range a.Segments {
-		if position := SegmentNumber(segment, size); !stored.Before(since) && position < path[segment.Timeline]/size {
+		if position := segment.Number(size); !stored.Before(since) && position < path[segment.Timeline]/size {
 			first = min(first, position)
 		}
 	}
 	for segment := range a.Segments {
-		position := SegmentNumber(segment, size)
+		position := segment.Number(size)
 		if position >= first && position < path[segment.Timeline]/size && segment.Timeline > files[position].Timeline {
 			files[position] = WALFile{segment, repo, e}
 		}
@@ -40,24 +41,16 @@ func (a *archive) filesOn(timeline uint32, size uint64) WALFiles {
 	return files
 }
 
-// SegmentNumber returns a file's position, counted in files.
-func SegmentNumber(s pgbackrest.Segment, size uint64) uint64 {
-	return uint64(s.Log)<<32/size + uint64(s.File)
-}
 
-// segmentOf is the inverse of [SegmentNumber].
-func segmentOf(timeline uint32, number, size uint64) pgbackrest.Segment {
-	return pgbackrest.Segment{Timeline: timeline, Log: uint32(number * size >> 32), File: uint32(number * size % (1 << 32) / size)}
-}
 
 // SegmentBefore compares WAL positions, ignoring timelines.
-func SegmentBefore(a, b pgbackrest.Segment) bool {
+func SegmentBefore(a, b wal.Segment) bool {
 	return a.Log < b.Log || a.Log == b.Log && a.File < b.File
 }
 
 // LastWAL is the most recently archived segment.
 type LastWAL struct {
-	File pgbackrest.Segment
+	File wal.Segment
 	At   time.Time
 }
 
@@ -72,7 +65,7 @@ func NewestWAL(a pgbackrest.Archive) (last LastWAL) {
 }
 
 // LastArchived returns the WAL file with the highest position at the time of the plan.
-func (c Candidate) LastArchived() (last pgbackrest.Segment) {
+func (c Candidate) LastArchived() (last wal.Segment) {
 	for file := range c.Archived {
 		if file.Timeline <= c.Timeline && SegmentBefore(last, file) {
 			last = file

@@ -2,21 +2,22 @@ package selection
 
 import (
 	"fmt"
+	"pgha/internal/base/wal"
+	"pgha/internal/pg/pgbackrest"
 	"testing"
 	"time"
-
-	"pgha/internal/pg/pgbackrest"
 )
 
+
 func TestDropSearchFollowsTheTimeline(t *testing.T) {
-	const size = pgbackrest.DefaultSegmentSize
+	const size = wal.DefaultSegmentSize
 	a := pgbackrest.Archive{
-		Segments: map[pgbackrest.Segment]time.Time{},
-		Forks:    map[uint32]pgbackrest.Fork{2: {Parent: 1, LSN: 5 * size}, 3: {Parent: 1, LSN: 3*size + 100}},
+		Segments: map[wal.Segment]time.Time{},
+		Forks:    map[uint32]wal.Fork{2: {Parent: 1, LSN: 5 * size}, 3: {Parent: 1, LSN: 3*size + 100}},
 	}
 	for timeline, numbers := range map[uint32][]uint32{1: {1, 2, 3, 4}, 2: {5}, 3: {3}} {
 		for _, number := range numbers {
-			a.Segments[pgbackrest.Segment{Timeline: timeline, File: number}] = time.Unix(int64(number), 0)
+			a.Segments[wal.Segment{Timeline: timeline, File: number}] = time.Unix(int64(number), 0)
 		}
 	}
 	files := WALFiles{}

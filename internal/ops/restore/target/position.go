@@ -2,12 +2,13 @@ package target
 
 import (
 	"fmt"
-	"regexp"
-	"strconv"
-
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/pgbackrest"
+	"regexp"
+	"strconv"
 )
+
 
 // Position is a place in the WAL. As a target it depends on no clock: the records that begin before it are replayed.
 type Position struct {
@@ -21,11 +22,10 @@ const positionPrefix = "lsn:"
 
 var positionRE = regexp.MustCompile(`^lsn:([[:xdigit:]]{1,8}/[[:xdigit:]]{1,8})@(\d{1,9})(?::(\d{1,3}-\d{1,6}))?$`)
 
-func FormatLSN(lsn uint64) string { return fmt.Sprintf("%X/%X", lsn>>32, uint32(lsn)) }
 
 // String returns the form that --to accepts.
 func (p Position) String() string {
-	text := fmt.Sprintf("%s%s@%d", positionPrefix, FormatLSN(p.LSN), p.Timeline)
+	text := fmt.Sprintf("%s%s@%d", positionPrefix, wal.FormatLSN(p.LSN), p.Timeline)
 	if p.Archive != "" {
 		text += ":" + p.Archive
 	}
@@ -37,7 +37,7 @@ func (p Position) IsSet() bool { return p.Timeline != 0 }
 
 func parsePosition(text string) (Position, error) {
 	if m := positionRE.FindStringSubmatch(text); m != nil {
-		lsn, err := pgbackrest.ParseLSN(m[1])
+		lsn, err := wal.ParseLSN(m[1])
 		timeline, _ := strconv.ParseUint(m[2], 10, 32) // at most nine digits
 		if err == nil && timeline != 0 {
 			return Position{lsn, uint32(timeline), m[3]}, nil

@@ -3,15 +3,17 @@ package worker
 import (
 	"context"
 	"math/bits"
-
 	"pgha/internal/base/pgdata"
+	"pgha/internal/base/wal"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgtool"
 )
 
+
+
 // ReadControl reads pg_control of this node's data directory. A damaged file must not block the restore that replaces it.
 // The result is zero if neither that file nor WAL is left.
-func (d *Disk) ReadControl(ctx context.Context) (pgtool.Control, error) {
+func (d *Disk) ReadControl(ctx context.Context) (pgdata.Control, error) {
 	dir := d.n.Config.Postgres.DataDir
 	control, err := d.Workspace(BesideName).Tools().ReadControl(ctx, dir)
 	if err == nil || ctx.Err() != nil {
@@ -22,14 +24,14 @@ func (d *Disk) ReadControl(ctx context.Context) (pgtool.Control, error) {
 		return inferred, nil
 	}
 	if !d.HasDatabase() {
-		return pgtool.Control{}, nil
+		return pgdata.Control{}, nil
 	}
 	return control, err
 }
 
 // inferControl derives from the WAL files what a restore needs of a damaged pg_control. The result shows no clean shutdown, so
 // no check assumes that the last commits are archived.
-func inferControl(dataDir string) pgtool.Control {
+func inferControl(dataDir string) pgdata.Control {
 	const sampledSegments = 4
 	var size uint64
 	for _, segment := range pgdata.OpenNewestSegments(dataDir, sampledSegments) {
@@ -38,8 +40,8 @@ func inferControl(dataDir string) pgtool.Control {
 		}
 		_ = segment.Close()
 	}
-	if size < 1<<20 || bits.OnesCount64(size) != 1 {
-		size = pgbackrest.DefaultSegmentSize
+	if size < wal.MinSegmentSize || bits.OnesCount64(size) != 1 {
+		size = wal.DefaultSegmentSize
 	}
-	return pgtool.Control{Timeline: uint32(pgdata.NewestTimeline(dataDir)), SegmentSize: size, Checkpoint: "0/0"}
+	return pgdata.Control{Timeline: uint32(pgdata.NewestTimeline(dataDir)), SegmentSize: size, Checkpoint: "0/0"}
 }
