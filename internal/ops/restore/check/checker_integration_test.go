@@ -5,20 +5,19 @@ package check
 import (
 	"os"
 	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
 	"pgha/api"
 	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/archivewal"
 	"pgha/internal/ops/restore/engine"
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
-	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/restoretest"
-	"strings"
-	"testing"
-	"time"
 )
-
 
 func TestCheckDetectsStaleAndCorruptData(t *testing.T) {
 	s := restoretest.Start(t)

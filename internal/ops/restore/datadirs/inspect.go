@@ -6,13 +6,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/pgdata"
 	"pgha/internal/base/wal"
 	"pgha/internal/pg/patroni"
-	"strconv"
 )
-
 
 // List returns the paths in dir whose names match a pattern, or none if dir does not exist. [filepath.Glob] would also take an
 // unreadable directory for an empty one, and the callers delete or overwrite what seems unused.

@@ -58,37 +58,37 @@ func ListLinked(data string) (dirs []Linked, err error) {
 }
 
 // IsTablespace tells a tablespace from the WAL directory.
-func (d Linked) IsTablespace() bool { return strings.HasPrefix(d.Link, TablespaceLinkDir) }
+func (l Linked) IsTablespace() bool { return strings.HasPrefix(l.Link, TablespaceLinkDir) }
 
 // BaseDir returns the directory that holds all versions of a linked directory.
-func (d Linked) BaseDir() string {
-	if strings.HasPrefix(strings.TrimPrefix(filepath.Base(d.Path), HiddenPrefix), SubdirPrefix) {
-		return filepath.Dir(d.Path)
+func (l Linked) BaseDir() string {
+	if strings.HasPrefix(strings.TrimPrefix(filepath.Base(l.Path), HiddenPrefix), SubdirPrefix) {
+		return filepath.Dir(l.Path)
 	}
-	return d.Path
+	return l.Path
 }
 
 // PendingPath returns the directory to restore into, which is later renamed to FinalPath.
-func (d Linked) PendingPath() string {
-	return filepath.Join(d.BaseDir(), pendingPrefix+filepath.Base(d.Link))
+func (l Linked) PendingPath() string {
+	return filepath.Join(l.BaseDir(), pendingPrefix+filepath.Base(l.Link))
 }
 
 // FinalPath returns the directory that the data has after the restore with this ID.
-func (d Linked) FinalPath(id string) string {
+func (l Linked) FinalPath(id string) string {
 	stamp, _, _ := strings.Cut(id, ".")
-	return filepath.Join(d.BaseDir(), SubdirPrefix+stamp+"-"+filepath.Base(d.Link))
+	return filepath.Join(l.BaseDir(), SubdirPrefix+stamp+"-"+filepath.Base(l.Link))
 }
 
 // Remap makes pgBackRest restore the linked directory into dir.
-func (d Linked) Remap(opts *pgbackrest.RestoreOptions, dir string) {
-	if d.Link == WALDir {
+func (l Linked) Remap(opts *pgbackrest.RestoreOptions, dir string) {
+	if l.Link == WALDir {
 		opts.WALDir = dir
 		return
 	}
 	if opts.TablespaceMap == nil {
 		opts.TablespaceMap = map[string]string{}
 	}
-	opts.TablespaceMap[filepath.Base(d.Link)] = dir
+	opts.TablespaceMap[filepath.Base(l.Link)] = dir
 }
 
 // TablespaceLinkDir holds a data directory's links to its tablespaces.

@@ -52,7 +52,7 @@ func searchStart(n *node.Node, req api.DropsRequest) (time.Time, error) {
 	if err == nil && t.At.IsZero() {
 		err = cluster.Errorf(cluster.CodeBadRequest, `--since needs a time, such as "2 days ago"`)
 	}
-	return t.At, cmp.Or(err, target.CheckName("table", req.Name, target.MaxTableName))
+	return t.At, cmp.Or(err, target.CheckTableName(req.Name))
 }
 
 func planFind(_ context.Context, n *node.Node, req api.DropsRequest) (api.Plan, error) {
@@ -94,8 +94,9 @@ func (f *Finder) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req 
 		return out, err
 	}
 	archivewal.OrWarn(ctx, n, primary.Name, run)
+	repositories := append([]selection.Repository{current}, f.planner.FormerRepositories()...)
 	// The scanner knows all names only after a checkpoint.
-	files, err := s.list(ctx, append([]selection.Repository{current}, f.planner.FormerRepositories()...), out.Since.Add(-2*s.checkpointInterval))
+	files, err := s.list(ctx, repositories, out.Since.Add(-2*s.checkpointInterval))
 	if err == nil {
 		// The restore check's directory is unused now, and a daemon removes it at startup.
 		err = s.scan(ctx, f.disk.Workspace(worker.CheckName), files)

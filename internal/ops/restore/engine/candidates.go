@@ -5,20 +5,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
+	"time"
+
 	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
-	"slices"
-	"strings"
-	"time"
 )
 
-
 // TryCandidates calls try until a candidate succeeds. It returns a description of the damaged backups before that one.
-func (r *Recovery) TryCandidates(ctx context.Context, plan selection.Plan, try func(c selection.Candidate, last bool) error) (string, error) {
+func (r *Recovery) TryCandidates(ctx context.Context, plan selection.Plan, try func(c selection.Candidate, last bool) error,
+) (string, error) {
 	var skipped string
 	var firstDamage error
 	for remaining := slices.Clone(plan.Candidates); ; {

@@ -42,7 +42,8 @@ func TestInterruptedReplayRepeatsNoCopy(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "would copy a database a second time: repeat the restore") {
 		t.Errorf("the replay has ended with %v", err)
 	}
-	if warning := checkRestore(t, s, target.Target{}, "SELECT datname::text FROM pg_database WHERE datname = 'shop'", "shop"); warning != "" {
+	warning := checkRestore(t, s, target.Latest(), "SELECT datname::text FROM pg_database WHERE datname = 'shop'", "shop")
+	if warning != "" {
 		t.Errorf("the repeated restore warns: %s", warning)
 	}
 }

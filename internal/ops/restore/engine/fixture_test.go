@@ -5,16 +5,16 @@ package engine
 import (
 	"context"
 	"path/filepath"
+	"testing"
+	"time"
+
 	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/restoretest"
-	"testing"
-	"time"
 )
-
 
 // workspaceOf returns a workspace next to the fixture's live data.
 func workspaceOf(f *restoretest.Fixture) Workspace {

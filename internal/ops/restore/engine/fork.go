@@ -6,15 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgdata"
 	"pgha/internal/ops"
 	"pgha/internal/ops/restore/external"
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/selection"
-	"pgha/internal/pg/pgtool"
 )
-
 
 // Fork replays existing data to the end of a timeline, and leaves it shut down on a new one. Unlike crash recovery, it adds nothing
 // to the old timeline, which the archive may continue differently. It can be repeated. ReadControl reads the data's pg_control.

@@ -115,5 +115,7 @@ const maxReplayRetries = 10
 func (w Workspace) FreshHostRecovery(layout Layout, isClone bool, report func(format string, args ...any)) *Recovery {
 	w.External.Rewound = true // even the latest state lacks the WAL that was not archived
 	w.External.Staging = isClone
-	return &Recovery{Workspace: w, layout: layout, durable: true, Background: isClone, retries: maxReplayRetries, Hooks: reportingHooks(report)}
+	return &Recovery{
+		Workspace: w, layout: layout, durable: true, Background: isClone, retries: maxReplayRetries, Hooks: reportingHooks(report),
+	}
 }

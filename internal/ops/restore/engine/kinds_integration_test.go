@@ -6,6 +6,11 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
 	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/archivewal"
 	"pgha/internal/ops/restore/datadirs"
@@ -15,12 +20,7 @@ import (
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/restoretest"
 	"pgha/tests/kit/safety"
-	"slices"
-	"strings"
-	"testing"
-	"time"
 )
-
 
 // TestInPlaceRestoreAndUndo restores, writes and undoes with real PostgreSQL and pgBackRest. Each timeline must be archived from
 // its start, and a later restore must follow the newest.

@@ -5,14 +5,13 @@ package engine
 import (
 	"errors"
 	"os"
+	"testing"
+
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/pgdata"
 	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/datadirs"
 	"pgha/tests/kit/must"
-	"testing"
 )
-
 
 func TestLinksToRootsDirectoriesAreRefused(t *testing.T) {
 	const user = 12345

@@ -52,7 +52,8 @@ func TestRestoreBeforeDrop(t *testing.T) {
 			t.Errorf("%s: %s", want, warning)
 		}
 	}
-	if warning := checkRestore(t, s, target.Target{}, query, "1"); !strings.Contains(warning, "database template1 was already being dropped") {
+	warning := checkRestore(t, s, target.Latest(), query, "1")
+	if !strings.Contains(warning, "database template1 was already being dropped") {
 		t.Errorf("the warning about an invalid database is %q", warning)
 	}
 }
@@ -70,7 +71,8 @@ func TestRestoreFromOlderBackup(t *testing.T) {
 	for _, file := range manifests {
 		must.Succeed(t, os.Truncate(file, 100))
 	}
-	if warning := checkRestore(t, s, target.Target{}, "SELECT id FROM public.orders", "1 2 3"); !strings.Contains(warning, "I cannot be restored") {
+	warning := checkRestore(t, s, target.Latest(), "SELECT id FROM public.orders", "1 2 3")
+	if !strings.Contains(warning, "I cannot be restored") {
 		t.Errorf("the warning about the skipped backup is %q", warning)
 	}
 	if first := planOf(t, s, target.Latest()).First(); !first.Full || first.IsSuspect() {
@@ -89,7 +91,7 @@ func TestRestoreWithRaisedPreparedLimit(t *testing.T) {
 	s.Live, _ = s.StartLive(t)
 	restoretest.Exec(t, s.Live, "BEGIN; LOCK orders; PREPARE TRANSACTION 'xa'")
 	must.Succeed(t, archivewal.Switch(t.Context(), s.Live))
-	if warning := checkRestore(t, s, target.Target{}, "SELECT gid FROM pg_prepared_xacts", "xa"); warning != "" {
+	if warning := checkRestore(t, s, target.Latest(), "SELECT gid FROM pg_prepared_xacts", "xa"); warning != "" {
 		t.Error(warning)
 	}
 }

@@ -2,17 +2,17 @@ package engine
 
 import (
 	"errors"
+	"strings"
+	"testing"
+	"time"
+	_ "time/tzdata"
+
 	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/restoretest"
-	"strings"
-	"testing"
-	"time"
-	_ "time/tzdata"
 )
-
 
 // the host may have no time zone database
 
@@ -84,7 +84,8 @@ func TestRefuseNotReached(t *testing.T) {
 	}{
 		{target.Target{At: restoretest.Date(t, "2026-12-21 12:00:00+00")}, restoretest.Date(t, "2026-12-21 10:41:22.5+00"),
 			"the newest time is 2026-12-21 10:41:22+00; for the newest state: --to latest"},
-		{target.Target{At: restoretest.Date(t, "2026-12-21 12:00:00+00")}, restoretest.Date(t, "2026-12-21 10:41:22+00"), "the newest time is 2026-12-21 10:41:21+00"},
+		{target.Target{At: restoretest.Date(t, "2026-12-21 12:00:00+00")}, restoretest.Date(t, "2026-12-21 10:41:22+00"),
+			"the newest time is 2026-12-21 10:41:21+00"},
 		{target.Target{At: restoretest.Date(t, "2026-12-21 12:00:00+00")}, time.Time{}, "nothing was committed between the backup and 2026-12-21 12:00:00+00"},
 		{target.Target{Point: "p"}, restoretest.Date(t, "2026-12-21 10:41:22+00"), `there is no restore point "p"`},
 	} {

@@ -5,18 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
 	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/restore/locate"
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
-	"regexp"
-	"strconv"
-	"strings"
-	"time"
 )
-
 
 // maxPreparedXacts bounds the max_prepared_transactions that a recovery tries.
 const maxPreparedXacts = 1 << 16

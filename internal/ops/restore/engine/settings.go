@@ -7,14 +7,13 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"pgha/internal/base/fsx"
-	"pgha/internal/base/pgdata"
-	"pgha/internal/pg/pgtool"
 	"slices"
 	"strconv"
 	"strings"
-)
 
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/pgdata"
+)
 
 // maxOrigins is the number of replication origins that a recovery can track; each subscription has one.
 // pg_control does not record the cluster's limit, and a high one costs little memory.

@@ -6,12 +6,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/pgdata"
 	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/datadirs"
 )
-
 
 // PostgreSQL gives a new timeline the first ID without a history file in the repository or pg_wal. That ID may have been used
 // before, for example while backups were off. Replicas and the repository would then confuse the two timelines, and Patroni

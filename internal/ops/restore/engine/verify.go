@@ -5,6 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgsession"
 	"pgha/internal/base/wal"
@@ -15,12 +19,7 @@ import (
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
-	"pgha/internal/pg/pgbackrest"
-	"regexp"
-	"strings"
-	"time"
 )
-
 
 // verify checks that a recovery has reached its target, and that every database accepts a session and has the files of its
 // relations. unreadable describes the databases that fail; the result's warning includes that text.

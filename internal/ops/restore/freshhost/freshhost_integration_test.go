@@ -6,20 +6,19 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
 	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/archivewal"
 	"pgha/internal/ops/restore/engine"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/patroni"
-	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/restoretest"
 	"pgha/tests/kit/safety"
-	"strings"
-	"testing"
-	"time"
 )
-
 
 func TestFreshHostRestoresLostDatabase(t *testing.T) {
 	s := restoretest.Start(t)

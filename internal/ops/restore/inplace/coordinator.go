@@ -23,7 +23,8 @@ type coordinator struct {
 	state *Store
 }
 
-func (c *coordinator) restoreInPlace(ctx context.Context, n *node.Node, run *ops.Run, req api.RestoreRequest) (out api.Restored, err error) {
+func (c *coordinator) restoreInPlace(ctx context.Context, n *node.Node, run *ops.Run, req api.RestoreRequest,
+) (out api.Restored, err error) {
 	o, err := c.runPreflight(ctx, n, req)
 	if err != nil {
 		return out, err

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"time"
+
 	"pgha/internal/base/pgdata"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node/datasafety"
@@ -14,10 +16,7 @@ import (
 	"pgha/internal/ops/restore/points"
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
-	"pgha/internal/pg/pgtool"
-	"time"
 )
-
 
 // If a host has no space for a second copy, or its data cannot be moved aside, a delta restore overwrites the live data.
 // Afterwards only the states in the repository are recoverable.
@@ -51,7 +50,8 @@ func (r *replacer) checkOverwrite(ctx context.Context, op operation, control pgd
 
 // overwrite restores the target over this node's data. It resumes after an interruption.
 func (r *replacer) overwrite(ctx context.Context, op operation) (out engine.Result, err error) {
-	if datasafety.Decide(datasafety.Facts{Occasion: datasafety.Revert, Node: op.Node, Primary: op.Node, Discard: op.Discard}).Action != datasafety.Delete {
+	facts := datasafety.Facts{Occasion: datasafety.Revert, Node: op.Node, Primary: op.Node, Discard: op.Discard}
+	if datasafety.Decide(facts).Action != datasafety.Delete {
 		return out, fmt.Errorf("the data of %s is overwritten only with --discard", op.Node)
 	}
 	r.holder.downtime.Stopping.Lock() // keep Reconcile from stopping the recovering server

@@ -140,7 +140,8 @@ func haltReplicas(ctx context.Context, n *node.Node, run *ops.Run, op operation)
 }
 
 // rebuildOn stops the primary and builds the restored data next to its data.
-func (c *coordinator) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, member cluster.Member, op *operation) (out engine.Result, err error) {
+func (c *coordinator) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, member cluster.Member, op *operation,
+) (out engine.Result, err error) {
 	run.Report("%s: stopping PostgreSQL; the outage begins", member.Name)
 	halted, err := HaltTask.RunOn(ctx, n, member, node.None{})
 	if err != nil {
@@ -165,7 +166,8 @@ func (c *coordinator) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run,
 }
 
 func runRebuild(ctx context.Context, n *node.Node, run *ops.Run, member cluster.Member) (engine.Result, error) {
-	return worker.WithNodeProgress(ctx, n, run, member, func() (engine.Result, error) { return RebuildTask.RunOn(ctx, n, member, node.None{}) })
+	return worker.WithNodeProgress(ctx, n, run, member,
+		func() (engine.Result, error) { return RebuildTask.RunOn(ctx, n, member, node.None{}) })
 }
 
 // forkTo returns the record of the switch to a timeline, and says where the former data is.

@@ -129,7 +129,8 @@ func (p preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 	if !p.backupsOn {
 		plan.Steps[3] = "The replicas follow. Backups are off, so no backup is taken."
 	}
-	plan.Warning = message.JoinWarnings(p.nodeResult.Warning, "this affects all clients and all databases. To recover single tables, use --beside")
+	plan.Warning = message.JoinWarnings(p.nodeResult.Warning,
+		"this affects all clients and all databases. To recover single tables, use --beside")
 	if p.leader == "" {
 		plan.Warning += ". There is no primary now: the last commits may not be archived"
 	}

@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
+
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
@@ -18,11 +20,7 @@ import (
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/worker"
 	"pgha/internal/pg/pgbackrest"
-	"pgha/internal/pg/pgtool"
-	"strings"
 )
-
-
 
 // rebuild builds the requested state, normally next to this node's data.
 func (r *replacer) rebuild(ctx context.Context, _ node.None) (out engine.Result, err error) {

@@ -2,18 +2,15 @@ package inplace
 
 import (
 	"path/filepath"
+	"testing"
+
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/datadirs"
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
-	"pgha/internal/pg/pgbackrest"
-	"pgha/internal/pg/pgtool"
 	"pgha/tests/kit/restoretest"
-	"testing"
 )
-
-
 
 func TestDecideComplete(t *testing.T) {
 	const size = wal.DefaultSegmentSize
@@ -30,7 +27,8 @@ func TestDecideComplete(t *testing.T) {
 		"a target in the past": {to: target.Target{Point: "p"}, timeline: 1, lastFile: 3},
 	} {
 		c := selection.Candidate{History: selection.History{Timeline: tc.timeline}, WALEnd: (tc.lastFile - 1) * size}
-		if err := checkLastWALArchived(selection.Plan{To: tc.to, Candidates: []selection.Candidate{c}}, stopped); (err != nil) != tc.refused {
+		plan := selection.Plan{To: tc.to, Candidates: []selection.Candidate{c}}
+		if err := checkLastWALArchived(plan, stopped); (err != nil) != tc.refused {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

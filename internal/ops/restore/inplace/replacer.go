@@ -3,6 +3,7 @@ package inplace
 import (
 	"context"
 	"path/filepath"
+
 	"pgha/api"
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/stall"
@@ -14,9 +15,7 @@ import (
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/planner"
 	"pgha/internal/ops/restore/worker"
-	"pgha/internal/pg/pgtool"
 )
-
 
 // replacer serves the tasks of a restore on this node: it stops PostgreSQL, builds the restored data and puts it in place.
 type replacer struct {

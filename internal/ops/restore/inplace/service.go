@@ -39,7 +39,8 @@ func New(n *node.Node, deps Deps) *Service {
 	return &Service{
 		coordinator: &coordinator{n: n, state: deps.Store},
 		replacer: &replacer{
-			n: n, postgres: deps.Postgres, state: deps.Store, jobs: deps.Jobs, disk: deps.Disk, planner: deps.Planner, holder: h, leftovers: left,
+			n: n, postgres: deps.Postgres, state: deps.Store, jobs: deps.Jobs, disk: deps.Disk, planner: deps.Planner,
+			holder: h, leftovers: left,
 		},
 		holder:  h,
 		cleaner: &formerDataCleaner{n: n, state: deps.Store, jobs: deps.Jobs},

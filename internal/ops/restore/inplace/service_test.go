@@ -4,6 +4,10 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
 	"pgha/internal/base/poll"
 	"pgha/internal/base/stall"
 	"pgha/internal/base/wal"
@@ -17,11 +21,7 @@ import (
 	"pgha/internal/ops/restore/worker"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/restoretest"
-	"testing"
-	"testing/synctest"
-	"time"
 )
-
 
 // A restore begins by listing WAL, which takes minutes in a large repository.
 func TestTasksAllowSlowListing(t *testing.T) { synctest.Test(t, testTasksAllowSlowListing) }
@@ -44,7 +44,8 @@ func testTasksAllowSlowListing(t *testing.T) {
 		config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
 	deps := Deps{Postgres: &restoretest.FakePostgres{}, Store: NewStore(n), Jobs: worker.NewJobs(n)}
 	deps.Disk = worker.NewDisk(n, deps.Postgres, deps.Jobs)
-	deps.Planner = planner.New(n, planner.Sources{Current: func() selection.Repository { return repo }, Restores: deps.Store, Disk: deps.Disk})
+	current := func() selection.Repository { return repo }
+	deps.Planner = planner.New(n, planner.Sources{Current: current, Restores: deps.Store, Disk: deps.Disk})
 	deps.Jobs.Open()
 	deps.Store.SetCached(restoreState{Current: &operation{SegmentSize: wal.DefaultSegmentSize}})
 	New(n, deps).RegisterTasks()

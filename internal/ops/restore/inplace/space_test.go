@@ -30,7 +30,8 @@ func TestDecideSpaceByDisk(t *testing.T) {
 
 func TestDecidePathLengths(t *testing.T) {
 	long := datadirs.Linked{Link: datadirs.TablespaceLinkDir + "/16384", Path: "/" + strings.Repeat("x", 80)}
-	if err := decidePathLengths([]datadirs.Linked{{Link: datadirs.WALDir, Path: long.Path}, {Link: datadirs.TablespaceLinkDir + "/1", Path: "/fast"}}); err != nil {
+	fitting := []datadirs.Linked{{Link: datadirs.WALDir, Path: long.Path}, {Link: datadirs.TablespaceLinkDir + "/1", Path: "/fast"}}
+	if err := decidePathLengths(fitting); err != nil {
 		t.Error(err)
 	}
 	if err := decidePathLengths([]datadirs.Linked{long}); err == nil || !strings.Contains(err.Error(), "too long") {

@@ -4,15 +4,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/wal"
 	"pgha/internal/node"
 	"pgha/internal/ops/restore/datadirs"
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/pg/pgbackrest"
-	"slices"
 )
-
 
 // highestTimeline returns the cluster's highest timeline ID known to this node. The promotion may have happened on another node.
 func (r *replacer) highestTimeline(ctx context.Context) (highest uint32) {

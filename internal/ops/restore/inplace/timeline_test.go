@@ -1,11 +1,11 @@
 package inplace
 
 import (
+	"testing"
+
 	"pgha/internal/base/wal"
 	"pgha/internal/pg/pgbackrest"
-	"testing"
 )
-
 
 func TestDecideResumable(t *testing.T) {
 	fork := func(parent uint32, at uint64) wal.Fork { return wal.Fork{Parent: parent, LSN: at} }

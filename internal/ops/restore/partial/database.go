@@ -41,7 +41,7 @@ func asConflict(err error) error {
 // checkDatabase finds bad input before the backup is copied.
 func checkDatabase(ctx context.Context, n *node.Node, req api.RecreateRequest) error {
 	_, err := target.ParseRequest(n, req.To, req.Asked)
-	if err := cmp.Or(err, target.CheckName("database", req.Database, target.MaxDatabaseName), node.RequireOneVersion(n.World().Members)); err != nil {
+	if err := cmp.Or(err, target.CheckDatabaseName(req.Database), node.RequireOneVersion(n.World().Members)); err != nil {
 		return err
 	}
 	return asConflict(sqladmin.CanRecreate(ctx, sqladmin.Dial(connectToPrimary(n)), req.Database))

@@ -32,7 +32,7 @@ func checkTable(ctx context.Context, n *node.Node, req api.TableRequest) (string
 		return "", cluster.Errorf(cluster.CodeBadRequest, "--table needs the name of a table, such as orders or sales.orders")
 	}
 	t, err := target.ParseRequest(n, req.To, req.Asked)
-	if err := cmp.Or(err, target.CheckName("table", req.Table, target.MaxTableName), target.CheckName("database", req.Database, target.MaxDatabaseName)); err != nil {
+	if err := cmp.Or(err, target.CheckTableName(req.Table), target.CheckDatabaseName(req.Database)); err != nil {
 		return "", err
 	}
 	conn, err := tablerestore.OpenLive(ctx, connectToPrimary(n), cmp.Or(req.Database, "postgres"))

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
+
 	"pgha/internal/base/poll"
 	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
@@ -12,10 +14,7 @@ import (
 	"pgha/internal/ops/restore/points"
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
-	"pgha/internal/pg/pgbackrest"
-	"time"
 )
-
 
 // pendingWALTimeout bounds the wait for WAL that the primary has and the repository still lacks.
 const pendingWALTimeout = 30 * time.Second
@@ -77,7 +76,8 @@ func (p *Planner) preferNewerBase(ctx context.Context, s selection.Selector, pla
 }
 
 // planWithPendingWAL does not report WAL as missing while the primary can still archive it, for example after a switchover.
-func (p *Planner) planWithPendingWAL(ctx context.Context, s selection.Selector, e selection.Repository, t target.Target) (selection.Plan, error) {
+func (p *Planner) planWithPendingWAL(ctx context.Context, s selection.Selector, e selection.Repository, t target.Target,
+) (selection.Plan, error) {
 	for start := time.Now(); ; {
 		plan, err := s.Plan(ctx, e, t)
 		var gap selection.MissingWALError

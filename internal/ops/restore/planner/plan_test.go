@@ -2,6 +2,10 @@ package planner
 
 import (
 	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
 	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -10,11 +14,7 @@ import (
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/restoretest"
-	"strings"
-	"testing"
-	"time"
 )
-
 
 // A rolled-back upgrade leaves two restorable archives of the same major version. A time between the first archive's last WAL and
 // the second's first backup must be refused, not replaced by another state.
@@ -30,8 +30,12 @@ func TestPlanRecoveryAfterUpgradeRollback(t *testing.T) {
 	all := restoretest.ListOnlyRepository{
 		Backups: []pgbackrest.Backup{backup("15-1", "02:00", 1, 2), backup("17-2", "10:00", 1, 9), backup("15-3", "14:00", 2, 6)},
 		Archives: map[string]pgbackrest.Archive{
-			"15-1": {Segments: map[wal.Segment]time.Time{segment(1, 2): at("02:00"), segment(1, 3): at("06:00"), segment(1, 4): at("09:00")}},
-			"15-3": {Segments: map[wal.Segment]time.Time{segment(2, 5): at("13:00"), segment(2, 6): at("14:00"), segment(2, 7): at("15:00")}},
+			"15-1": {Segments: map[wal.Segment]time.Time{
+				segment(1, 2): at("02:00"), segment(1, 3): at("06:00"), segment(1, 4): at("09:00"),
+			}},
+			"15-3": {Segments: map[wal.Segment]time.Time{
+				segment(2, 5): at("13:00"), segment(2, 6): at("14:00"), segment(2, 7): at("15:00"),
+			}},
 		},
 	}
 	noNewBackup := all // no backup since the rollback

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+
 	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgdata"
@@ -17,7 +18,6 @@ import (
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
 )
-
 
 // The newest commits are only in pg_wal, which often outlasts the rest of a data directory. A rescue to the latest state replays them
 // after the archive. It does not archive the unfinished last file while it can still be cancelled: a node that is then repaired would

@@ -3,9 +3,11 @@ package rescue
 import (
 	"context"
 	"errors"
+	"sync/atomic"
+	"time"
+
 	"pgha/api"
 	"pgha/internal/base/schedule"
-	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops/restore/message"
@@ -15,10 +17,7 @@ import (
 	"pgha/internal/ops/restore/worker"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/pgbackrest"
-	"sync/atomic"
-	"time"
 )
-
 
 const (
 	repositoryInterval = 10 * time.Second

@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"testing"
+
 	"pgha/internal/base/wal"
 	"pgha/internal/gate"
 	"pgha/internal/ops/restore/archivewal"
@@ -13,14 +15,11 @@ import (
 	"pgha/internal/ops/restore/engine"
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
-	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/restoretest"
 	"pgha/tests/kit/safety"
 	"pgha/tests/kit/wait"
-	"testing"
 )
-
 
 // TestRescueReplaysRemainingWAL restores from a data directory that has nothing but pg_wal.
 func TestRescueReplaysRemainingWAL(t *testing.T) {

@@ -2,6 +2,10 @@ package rescue
 
 import (
 	"fmt"
+	"strings"
+	"testing"
+	"time"
+
 	"pgha/api"
 	"pgha/internal/base/wal"
 	"pgha/internal/gate"
@@ -12,11 +16,7 @@ import (
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/restoretest"
-	"strings"
-	"testing"
-	"time"
 )
-
 
 func emptyNode(timeline int, lsn uint64) DataNode {
 	return DataNode{InService: true, Data: api.DataDirMissing,

@@ -1,11 +1,11 @@
 package selection
 
 import (
+	"slices"
+
 	"pgha/internal/base/wal"
 	"pgha/internal/pg/pgbackrest"
-	"slices"
 )
-
 
 // lastReached returns the last WAL file that a replay from a backup along a timeline reaches.
 func (a *archive) lastReached(b pgbackrest.Backup, timeline uint32, size uint64) LastWAL {

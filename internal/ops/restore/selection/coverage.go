@@ -2,15 +2,15 @@ package selection
 
 import (
 	"fmt"
+	"slices"
+	"time"
+
 	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
-	"slices"
-	"time"
 )
-
 
 // coverage lists a repository's backups and WAL gaps.
 type coverage struct {

@@ -1,16 +1,16 @@
 package selection
 
 import (
-	"pgha/internal/base/wal"
-	"pgha/internal/ops/restore/target"
-	"pgha/internal/pg/pgbackrest"
-	"pgha/tests/kit/restoretest"
 	"strings"
 	"testing"
 	"time"
 	_ "time/tzdata"
-)
 
+	"pgha/internal/base/wal"
+	"pgha/internal/ops/restore/target"
+	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/kit/restoretest"
+)
 
 // the host may have no time zone database
 
@@ -40,7 +40,8 @@ func TestDecideBaseBackups(t *testing.T) {
 		{name: "the very end of a backup", to: target.Target{At: at("09:40")}, coverage: coverage{backups: both}, want: "sun"},
 		{name: "late in the second in which a backup ended", to: target.Target{At: at("09:40").Add(999 * time.Millisecond)},
 			coverage: coverage{backups: both}, want: "sun"},
-		{name: "the second after it", to: target.Target{At: at("09:40").Add(time.Second)}, coverage: coverage{backups: both}, want: "mon sun"},
+		{name: "the second after it", to: target.Target{At: at("09:40").Add(time.Second)},
+			coverage: coverage{backups: both}, want: "mon sun"},
 		{name: "before the oldest", to: target.Target{At: at("02:04")}, coverage: coverage{backups: both},
 			err: "the oldest time is 2026-12-21 02:04:01+00: there is no earlier backup"},
 		{name: "a point may be after any", to: target.Target{Point: "p"}, coverage: coverage{backups: both}, want: "mon sun"},

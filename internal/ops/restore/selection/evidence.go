@@ -40,6 +40,7 @@ func (c Candidate) DamageWarning(until time.Time) string {
 	if period.Since > 0 {
 		when = "at some time after " + message.Time(time.Unix(period.Since, 0))
 	}
-	return message.JoinWarnings(c.SuspectWarning(), fmt.Sprintf("%s lost pages or commits %s. What it then wrote as the primary can remove rows "+
-		"from this restore too: compare with an earlier state (pgha help damaged-data)", period.Source, when))
+	laterDamage := fmt.Sprintf("%s lost pages or commits %s. What it then wrote as the primary can remove rows "+
+		"from this restore too: compare with an earlier state (pgha help damaged-data)", period.Source, when)
+	return message.JoinWarnings(c.SuspectWarning(), laterDamage)
 }

@@ -1,13 +1,13 @@
 package selection
 
 import (
+	"slices"
+
 	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
-	"slices"
 )
-
 
 // UnarchivedError is the refusal of a position whose WAL file is not in the repository.
 type UnarchivedError struct {

@@ -4,18 +4,18 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
 	"pgha/internal/base/wal"
 	"pgha/internal/model/clocks"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
-	"slices"
-	"strconv"
-	"strings"
-	"time"
 )
-
 
 // Selector chooses the backups and the timeline for every kind of restore.
 type Selector struct {

@@ -2,15 +2,15 @@ package selection
 
 import (
 	"fmt"
+	"strings"
+	"testing"
+	"time"
+
 	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/restoretest"
-	"strings"
-	"testing"
-	"time"
 )
-
 
 // TestSelection: timeline 2 continues 1 after a failover at 12:00. All hosts were lost at 18:00,
 // and at 20:00 a disaster recovery to 14:00 began timeline 3.
@@ -104,7 +104,8 @@ func TestSelection(t *testing.T) {
 		if tc.to != "" {
 			to.At = at(tc.to)
 		}
-		plan, err := s.Plan(t.Context(), restoretest.ListOnlyRepository{Backups: s.backups, Archives: map[string]pgbackrest.Archive{"15-1": s.Archive}}, to)
+		repository := restoretest.ListOnlyRepository{Backups: s.backups, Archives: map[string]pgbackrest.Archive{"15-1": s.Archive}}
+		plan, err := s.Plan(t.Context(), repository, to)
 		if tc.refusal != "" {
 			if err == nil || !strings.Contains(err.Error(), tc.refusal) {
 				t.Errorf("%s: got %v, want a refusal with %q", tc.name, err, tc.refusal)

@@ -8,6 +8,10 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/wal"
@@ -16,12 +20,7 @@ import (
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
-	"slices"
-	"strings"
-	"time"
 )
-
-
 
 // A restore to a time reads the WAL around that time, and gives PostgreSQL a position. Package locate has the rules.
 

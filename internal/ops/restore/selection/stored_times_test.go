@@ -3,15 +3,15 @@ package selection
 import (
 	"errors"
 	"fmt"
+	"strings"
+	"testing"
+	"time"
+
 	"pgha/internal/base/wal"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/restoretest"
-	"strings"
-	"testing"
-	"time"
 )
-
 
 // TestSelectionWithWrongClocks: file N is archived at N o'clock. The backups a and b end at 1:00 and 3:00, and at 4:01 a restore to 2:30
 // began timeline 2.
@@ -38,7 +38,8 @@ func TestSelectionWithWrongClocks(t *testing.T) {
 		{"a backup dated too late", "03:30Z", dateBackup(1, "22:00"), "b/1 a/1 |"},
 		{"the oldest backup dated too late", "02:00Z", dateBackup(0, "22:00"), "a/1 |"},
 		{"with its WAL", "02:30Z", func(s *state) { dateBackup(0, "22:00")(s); s.Segments[s.backups[0].To] = at("22:00") }, "a/1 |"},
-		{"a later timeline's file dated too early", "02:00Z", func(s *state) { s.Segments[wal.SegmentAt(2, 4, size)] = at("00:10") }, "a/1 |"},
+		{"a later timeline's file dated too early", "02:00Z",
+			func(s *state) { s.Segments[wal.SegmentAt(2, 4, size)] = at("00:10") }, "a/1 |"},
 		{"a restore dated correctly", "05:00Z", restoredAt("04:01"), "a/2 |"},
 		{"a restore dated too late", "05:00Z", restoredAt("09:00"), "b/1 a/1 | a/2"},
 		{"a time that both clocks put before it", "02:00Z", restoredAt("09:00"), "a/1 |"},

@@ -2,11 +2,11 @@ package selection
 
 import (
 	"math"
+	"time"
+
 	"pgha/internal/base/wal"
 	"pgha/internal/pg/pgbackrest"
-	"time"
 )
-
 
 // WALFiles are WAL files by their position, counted in files.
 type WALFiles map[uint64]WALFile
@@ -40,8 +40,6 @@ func (a *archive) filesOn(timeline uint32, size uint64) WALFiles {
 	files.Add(nil, 0, a.Archive, timeline, size, time.Time{})
 	return files
 }
-
-
 
 // SegmentBefore compares WAL positions, ignoring timelines.
 func SegmentBefore(a, b wal.Segment) bool {

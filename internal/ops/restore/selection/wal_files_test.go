@@ -2,12 +2,12 @@ package selection
 
 import (
 	"fmt"
-	"pgha/internal/base/wal"
-	"pgha/internal/pg/pgbackrest"
 	"testing"
 	"time"
-)
 
+	"pgha/internal/base/wal"
+	"pgha/internal/pg/pgbackrest"
+)
 
 func TestDropSearchFollowsTheTimeline(t *testing.T) {
 	const size = wal.DefaultSegmentSize

@@ -144,12 +144,13 @@ func sideName(to string) string { return "the restored copy as of " + to }
 // holdSide deletes the side instance if its claim is given up. Until then the claim keeps the backup for the restore that may follow.
 // The deletion is no job, because another job may run for hours.
 func (k *Keeper) holdSide(s *Instance) {
-	<-s.Claim.Bind(k.jobs.DaemonContext()).Done()
+	ctx := k.jobs.DaemonContext()
+	<-s.Claim.Bind(ctx).Done()
 	if s.Claim.Err() == nil {
 		return
 	}
 	// An interrupted load may still be writing there.
-	if err := poll.Retry(k.jobs.DaemonContext(), time.Second, worker.CleanupRetryDelay, func() error { return k.destroySide(k.jobs.DaemonContext(), s) }); err != nil {
+	if err := poll.Retry(ctx, time.Second, worker.CleanupRetryDelay, func() error { return k.destroySide(ctx, s) }); err != nil {
 		k.n.Log.Warn("cannot delete the restored copy: run pgha restore drop", "err", err)
 	}
 }

@@ -13,12 +13,17 @@ import (
 
 // Limits in bytes. A table's name may be two identifiers that consist of doubled quotes.
 const (
-	MaxDatabaseName = 63
-	MaxTableName    = 257
+	maxDatabaseName = 63
+	maxTableName    = 257
 )
 
-// CheckName refuses a name that is too long or is no text. kind is "table" or "database".
-func CheckName(kind, name string, limit int) error {
+// CheckTableName refuses a name that is too long or is no text.
+func CheckTableName(name string) error { return checkName("table", name, maxTableName) }
+
+// CheckDatabaseName refuses a name that is too long or is no text.
+func CheckDatabaseName(name string) error { return checkName("database", name, maxDatabaseName) }
+
+func checkName(kind, name string, limit int) error {
 	if len(name) > limit || strings.ContainsRune(name, 0) || !utf8.ValidString(name) {
 		return cluster.Errorf(cluster.CodeBadRequest, "invalid %s name %.70q: use at most %d bytes of UTF-8 text", kind, name, limit)
 	}

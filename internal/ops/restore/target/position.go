@@ -2,13 +2,12 @@ package target
 
 import (
 	"fmt"
-	"pgha/internal/base/wal"
-	"pgha/internal/model/cluster"
-	"pgha/internal/pg/pgbackrest"
 	"regexp"
 	"strconv"
-)
 
+	"pgha/internal/base/wal"
+	"pgha/internal/model/cluster"
+)
 
 // Position is a place in the WAL. As a target it depends on no clock: the records that begin before it are replayed.
 type Position struct {
@@ -21,7 +20,6 @@ type Position struct {
 const positionPrefix = "lsn:"
 
 var positionRE = regexp.MustCompile(`^lsn:([[:xdigit:]]{1,8}/[[:xdigit:]]{1,8})@(\d{1,9})(?::(\d{1,3}-\d{1,6}))?$`)
-
 
 // String returns the form that --to accepts.
 func (p Position) String() string {

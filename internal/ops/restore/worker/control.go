@@ -3,13 +3,10 @@ package worker
 import (
 	"context"
 	"math/bits"
+
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/wal"
-	"pgha/internal/pg/pgbackrest"
-	"pgha/internal/pg/pgtool"
 )
-
-
 
 // ReadControl reads pg_control of this node's data directory. A damaged file must not block the restore that replaces it.
 // The result is zero if neither that file nor WAL is left.
