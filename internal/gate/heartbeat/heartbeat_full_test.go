@@ -31,6 +31,7 @@ func (f *fakeKernel) RenewHeartbeat(_ context.Context, until gate.Instant) error
 	return nil
 }
 
+// remaining returns how long the heartbeat lease still holds the gate open. It is not positive if the gate is closed.
 func (f *fakeKernel) remaining() time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -46,7 +47,7 @@ type member struct {
 
 	mu   sync.Mutex
 	last Report
-	gaps []Gap
+	gaps []Gap // of all reports so far
 }
 
 func (m *member) report() Report {
@@ -55,6 +56,13 @@ func (m *member) report() Report {
 	return m.last
 }
 
+func (m *member) reportedGaps() []Gap {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Clone(m.gaps)
+}
+
+// membership describes a cluster of the data nodes n1 and n2 and the witness w, each with its own loopback address.
 func (m *member) membership(port uint16) Membership {
 	names := []string{"n1", "n2", "w"}
 	addr := func(name string) netip.AddrPort {
@@ -72,6 +80,7 @@ func (m *member) membership(port uint16) Membership {
 	return s
 }
 
+// startMember starts a heartbeat agent, and connects to it as its daemon would.
 func startMember(t *testing.T, name string, port uint16) *member {
 	t.Helper()
 	m := &member{name: name}
@@ -97,6 +106,7 @@ func startMember(t *testing.T, name string, port uint16) *member {
 	return m
 }
 
+// repeatFor calls do every 10 ms for d, to check that something does not happen.
 func repeatFor(d time.Duration, do func()) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		do()
@@ -109,51 +119,59 @@ func TestLeaseGrantedAndRevoked(t *testing.T) {
 	port := freeport.Next(t)
 	n1, n2, w := startMember(t, "n1", port), startMember(t, "n2", port), startMember(t, "w", port)
 	now := func() gate.Instant { return gate.SystemClock{}.Now() }
-	wait.Until(t, "the data nodes are in contact with all", func() bool {
+	wait.Until(t, "n1 and n2 each report both peers as responsive", func() bool {
 		return len(n1.report().Status.Responsive) == 2 && len(n2.report().Status.Responsive) == 2
 	})
-	peers := []string{"n2", "w"}
-	owner := func(rev int64) gate.HeartbeatConfig {
-		return gate.HeartbeatConfig{At: now(), ReadAt: now(), Owner: "n1", Rev: rev,
-			Peers: peers, TTL: 600 * ms, Until: now().Add(time.Hour)}
+	const revision, ttl = 40, 600 * ms
+	recordOfN1 := func() gate.HeartbeatConfig {
+		return gate.HeartbeatConfig{At: now(), ReadAt: now(), Owner: "n1", Rev: revision,
+			Peers: []string{"n2", "w"}, TTL: ttl, Until: now().Add(time.Hour)}
 	}
-	n1.client.Configure(owner(40))
+
+	// A member grants no lease until its daemon has read the record.
+	n1.client.Configure(recordOfN1())
 	repeatFor(200*ms, func() { // long enough for replies
 		if left := n1.kernel.remaining(); left > 0 {
-			t.Fatalf("the gate is open for %s by members that have read nothing", left)
+			t.Fatalf("n1's gate is open for %s, although no peer has read the record", left)
 		}
 	})
-	w.client.Configure(gate.HeartbeatConfig{At: now(), ReadAt: now(), Rev: 39})
-	wait.Until(t, "the witness holds the gate open", func() bool { return n1.kernel.remaining() > 300*ms })
-	wait.Until(t, "the owner's daemon knows", func() bool { return n1.report().Status.Until.Sub(now()) > 300*ms })
-	candidate := owner(40)
+
+	// The first record that a member reads may have been revoked before its start, so it grants leases only for newer ones.
+	w.client.Configure(gate.HeartbeatConfig{At: now(), ReadAt: now(), Rev: revision - 1})
+	wait.Until(t, "the witness's grants hold n1's gate open", func() bool { return n1.kernel.remaining() > ttl/2 })
+	wait.Until(t, "n1 reports its heartbeat lease", func() bool { return n1.report().Status.Until.Sub(now()) > ttl/2 })
+
+	// n2 becomes a candidate only now, because on a busy machine it may take n1 for silent at once.
+	candidate := recordOfN1()
 	candidate.Revoke = true
-	n2.client.Configure(candidate) // last: on a busy machine the owner may seem silent at once
+	n2.client.Configure(candidate)
 	n1.stop()
-	wait.Until(t, "the owner's record is closed", func() bool { return n2.report().Status.RevokedRev == 40 })
+	wait.Until(t, "n2 reports n1's lease as revoked", func() bool { return n2.report().Status.RevokedRev == revision })
 	if left := n1.kernel.remaining(); left > 0 {
-		safety.SplitBrain.Errorf(t, "it is closed, and the gate open for %s", left)
+		safety.SplitBrain.Errorf(t, "n1's lease is revoked, but its gate stays open for %s", left)
 	}
 }
 
+// A gap is a period in which no peer replies. n1's only running peer stops for a while, and n1 must report that gap exactly once.
 func TestGapIsReportedOnce(t *testing.T) {
 	port := freeport.Next(t)
 	n1, w := startMember(t, "n1", port), startMember(t, "w", port)
-	wait.Until(t, "the data node is in contact", func() bool { return slices.Equal(n1.report().Status.Responsive, []string{"w"}) })
+	wait.Until(t, "n1 reports the witness as responsive", func() bool { return slices.Equal(n1.report().Status.Responsive, []string{"w"}) })
+
 	w.stop()
-	repeatFor(800*ms, func() {})
+	repeatFor(2*minGap, func() {}) // the gap
 	startMember(t, "w", port)
-	gaps := func() []Gap {
-		n1.mu.Lock()
-		defer n1.mu.Unlock()
-		return slices.Clone(n1.gaps)
-	}
-	wait.Until(t, "the silence is told", func() bool { return len(gaps()) > 0 })
+
+	wait.Until(t, "n1 reports a gap", func() bool { return len(n1.reportedGaps()) > 0 })
 	repeatFor(time.Second, func() { // long enough for a duplicate report
-		g := gaps() // a busy machine causes extra gaps
-		if once := slices.CompactFunc(slices.Clone(g), func(a, b Gap) bool { return a.At.Equal(b.At) }); len(once) != len(g) ||
-			g[0].For < minGap {
-			t.Fatalf("told %v", g)
+		gaps := n1.reportedGaps()
+		if gaps[0].For < minGap {
+			t.Fatalf("n1 reported a gap of less than %s: %v", minGap, gaps)
+		}
+		// A busy machine causes further gaps, so only one with the same end is a duplicate.
+		distinct := slices.CompactFunc(slices.Clone(gaps), func(a, b Gap) bool { return a.At.Equal(b.At) })
+		if len(distinct) != len(gaps) {
+			t.Fatalf("n1 reported a gap twice: %v", gaps)
 		}
 	})
 }
@@ -164,7 +182,7 @@ func TestSecretRotation(t *testing.T) {
 	port := freeport.Next(t)
 	n1, n2, w := startMember(t, "n1", port), startMember(t, "n2", port), startMember(t, "w", port)
 	allResponsive := func() bool { return len(n1.report().Status.Responsive) == 2 }
-	wait.Until(t, "the data node is in contact with all", allResponsive)
+	wait.Until(t, "n1 reports both peers as responsive", allResponsive)
 	for _, prefix := range []string{"a new key of ", "another new key of "} {
 		for _, m := range []*member{n2, w} {
 			s := m.membership(port)
@@ -173,15 +191,15 @@ func TestSecretRotation(t *testing.T) {
 		}
 		repeatFor(3*time.Second, func() {
 			if !allResponsive() {
-				t.Fatalf("with the former keys only %v answer", n1.report().Status.Responsive)
+				t.Fatalf("only %v still answer n1's requests with the previous keys", n1.report().Status.Responsive)
 			}
 		})
-		wait.Until(t, "its daemon is to ask for the new keys", func() bool { return len(n1.report().StaleKeys) == 2 })
+		wait.Until(t, "n1 reports both keys as stale", func() bool { return len(n1.report().StaleKeys) == 2 })
 		s := n1.membership(port)
 		for i, m := range s.Members {
 			s.Members[i].Key = DeriveKey([]byte(prefix+m.Name), "n1")
 		}
 		n1.client.SetMembership(s)
-		wait.Until(t, "the new keys are the right ones", func() bool { return allResponsive() && len(n1.report().StaleKeys) == 0 })
+		wait.Until(t, "both peers accept the new keys", func() bool { return allResponsive() && len(n1.report().StaleKeys) == 0 })
 	}
 }

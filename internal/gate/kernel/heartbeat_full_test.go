@@ -10,20 +10,21 @@ import (
 	"pgha/tests/kit/wait"
 )
 
-// No packet is dropped by the updates of either process, or by turning the heartbeat lease on or off.
+// The daemon renews the write lease in the kernel, and the heartbeat process renews the heartbeat lease. Under constant traffic,
+// neither renewal drops a packet, and neither does turning the heartbeat lease on or off.
 func TestHeartbeatUpdatesDropNothing(t *testing.T) {
 	h := newHost(t)
 	h.open(Owner, longTTL)
-	agent := newKernel(t, h.ns, testPort)
+	heartbeatProcess := newKernel(t, h.ns, testPort)
 	roundTrips, stop := h.startTraffic(new(sync.RWMutex))
 	for i := range 300 {
-		must.Succeed(t, agent.RenewHeartbeat(t.Context(), deadlineIn(longTTL)))
-		if i/10%2 == 0 {
+		must.Succeed(t, heartbeatProcess.RenewHeartbeat(t.Context(), deadlineIn(longTTL)))
+		if i/10%2 == 0 { // ten rounds with the heartbeat lease, then ten without
 			h.openWithHeartbeat(longTTL)
 		} else {
 			h.open(Owner, longTTL)
 		}
-		wait.Until(t, "the traffic keeps up", func() bool { return t.Failed() || roundTrips() >= int64(i) })
+		wait.Until(t, "the client has made a round trip for each round", func() bool { return t.Failed() || roundTrips() >= int64(i) })
 	}
 	stop()
 	if s := h.state(); s.Dropped.Packets != 0 || !s.Open {
