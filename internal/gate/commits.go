@@ -8,6 +8,7 @@ import (
 // Commits states where the acknowledged commits are, once the last primary is fenced. It is the one analysis of data loss: the
 // gate, the status, a manual failover, a recovery and the record of a failover all use it. docs/fencing.md has the proof.
 type Commits struct {
+	// Async is set if replication is asynchronous, so that only Last is sure to have every acknowledged commit.
 	Async bool
 	// Last is the last node whose gate was open. It has every acknowledged commit.
 	Last string
@@ -41,7 +42,7 @@ type Copy struct {
 	Grows  bool // the node still receives or replays WAL, so its disk may have more
 }
 
-// DecideLoss returns what the promotion of the named node would lose.
+// DecideLoss returns what the promotion of the named node would lose. copies has the nodes that answer, by name.
 func (c Commits) DecideLoss(name string, copies map[string]Copy) Loss {
 	own := copies[name]
 	// The WAL of two nodes on one timeline differs only in its length.
@@ -55,7 +56,7 @@ func (c Commits) DecideLoss(name string, copies map[string]Copy) Loss {
 		return LossMissing
 	case name == c.Last, slices.Contains(c.Standbys, name):
 		return LossNone
-	case len(c.AnyOf) > 0 && !slices.ContainsFunc(c.AnyOf, mayHaveMore):
+	case len(c.AnyOf) > 0 && !slices.ContainsFunc(c.AnyOf, mayHaveMore): // of the nodes that could confirm commits, none has more WAL
 		return LossNone
 	case c.Async:
 		return LossAsync

@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+// The functions in this file decide who may own the gate. The owner is the node that holds the write lease, and the record is the etcd
+// key that names it. The parameter g disables safety rules in tests; in production, g.enabled is always true.
+
 // observation is the input of the decision functions.
 type observation struct {
 	self   string
@@ -28,11 +31,11 @@ type observation struct {
 	// Owner state.
 	sinceRenewal  time.Duration // since the last renewal was sent
 	promotingFor  time.Duration // how long this owner has waited for PostgreSQL to become writable
-	hungFor       time.Duration
+	hungFor       time.Duration // how long PostgreSQL has hung; 0 without a quorum
 	recoveringFor time.Duration // how long the former primary has refused connections
 	kernelClosed  bool          // the kernel has confirmed that the gate is closed
 	admitted      bool          // a promotion was admitted but not yet observed
-	renewNow      bool
+	renewNow      bool          // the record must change before the next renewal is due
 }
 
 // maxLocalAge is the age after which a probe of the local PostgreSQL is stale.
@@ -68,7 +71,11 @@ func decideTakeover(o observation, g guards) (bool, string) {
 	if v.Record == nil {
 		return false, "no node holds the write lease yet"
 	}
-	owner, returns, soleCopy := v.Record.Owner, isReturnOfLastPrimary(o, g), hasSoleStrictCopy(o, g)
+	owner := v.Record.Owner
+	// In these two cases, this node has every acknowledged commit although the sync key does not list it.
+	returns, soleCopy := isReturnOfLastPrimary(o, g), hasSoleStrictCopy(o, g)
+	switchesToOther := v.SwitchoverTarget != "" && v.SwitchoverTarget != o.self
+	targetWasLost := returns && v.SwitchoverTarget == v.Sync.Leader // the switchover's target is the successor that never served
 	switch {
 	case o.distrustReason != "":
 		return false, o.distrustReason
@@ -82,7 +89,7 @@ func decideTakeover(o observation, g guards) (bool, string) {
 		return false, "this node is tagged nofailover"
 	case o.local.Stopping:
 		return false, "this node is being stopped"
-	case v.SwitchoverTarget != "" && v.SwitchoverTarget != o.self && !(returns && v.SwitchoverTarget == v.Sync.Leader):
+	case switchesToOther && !targetWasLost:
 		return false, "a switchover to " + v.SwitchoverTarget + " is in progress"
 	case v.Leader != "" && v.Leader != owner:
 		return false, "the leader key names " + v.Leader + ": Patroni decides"
@@ -90,6 +97,9 @@ func decideTakeover(o observation, g guards) (bool, string) {
 	if ok, left := isLeaseExpired(o, g); !ok {
 		return false, v.Record.validityText(left)
 	}
+	hasOtherSystemID := v.SystemID != "" && o.local.SystemID != "" && v.SystemID != o.local.SystemID
+	// With returns or soleCopy, the owner's timeline is lost with its member key, and checkWAL uses that of the watermark instead.
+	needsOwnersTimeline := !returns && !soleCopy
 	switch {
 	case o.oath > 0:
 		return false, fmt.Sprintf("this node has agreed with %s not to take over for %s", owner, o.oath.Round(time.Millisecond))
@@ -105,13 +115,10 @@ func decideTakeover(o observation, g guards) (bool, string) {
 		return false, "the local Patroni does not answer"
 	case v.Lease == 0:
 		return false, "the local Patroni has no session in etcd"
-	case v.SystemID != "" && o.local.SystemID != "" && v.SystemID != o.local.SystemID:
+	case hasOtherSystemID:
 		// Timelines are not comparable: data from before a major upgrade may be on a higher timeline.
 		return false, fmt.Sprintf("the local data has the system identifier %s, but the cluster has %s", o.local.SystemID, v.SystemID)
-	case returns, soleCopy: // the watermark replaces the owner's timeline, which is lost with its member key
-	case v.Timeline == 0 && o.local.Timeline != 0 && v.Synchronous && v.Record.State == Closed:
-		// A stopped PostgreSQL reports no timeline. A node in the sync key has acknowledged its commits and so is on its timeline.
-	case v.Timeline == 0 || v.Timeline != o.local.Timeline:
+	case needsOwnersTimeline && !isOnOwnersTimeline(o):
 		return false, fmt.Sprintf("the local PostgreSQL is on timeline %d, but %s is on %d", o.local.Timeline, owner, v.Timeline)
 	}
 	ok, reason := hasRequiredCommits(o)
@@ -127,6 +134,18 @@ func decideTakeover(o observation, g guards) (bool, string) {
 	return ok, reason
 }
 
+// isOnOwnersTimeline reports whether the local replica is known to be on the timeline of the owner. The view must have a record.
+func isOnOwnersTimeline(o observation) bool {
+	v := o.view
+	if v.Timeline != 0 {
+		return v.Timeline == o.local.Timeline
+	}
+	// An owner whose PostgreSQL has stopped reports no timeline. But a synchronous replica has confirmed the owner's commits, and so is
+	// on its timeline; hasRequiredCommits checks that this node is one.
+	ownerHasStopped := v.Record.State == Closed
+	return ownerHasStopped && v.Synchronous && o.local.Timeline != 0
+}
+
 // isReturnOfLastPrimary reports whether this node served last, and its successor was lost before it opened its gate. Patroni would
 // wait for that successor, which has made itself the only node in the sync key.
 func isReturnOfLastPrimary(o observation, g guards) bool {
@@ -138,8 +157,10 @@ func isReturnOfLastPrimary(o observation, g guards) bool {
 	case v.Record.Owner != o.self:
 		return true
 	}
-	// The successor was lost between its write of the sync key and its claim.
-	return v.Record.State == Closed && v.Leader == "" && v.Synchronous && v.Sync.Leader != "" && v.Sync.Leader != o.self
+	// The record still names this node, so the successor can only have been lost between its write of the sync key and its claim.
+	hasReleased := v.Record.State == Closed && v.Leader == ""
+	otherWroteSyncKey := v.Synchronous && v.Sync.Leader != "" && v.Sync.Leader != o.self
+	return hasReleased && otherWroteSyncKey
 }
 
 // hasSoleStrictCopy reports whether the owner has acknowledged only commits that this node confirmed, although the sync key no longer
@@ -147,7 +168,10 @@ func isReturnOfLastPrimary(o observation, g guards) bool {
 func hasSoleStrictCopy(o observation, g guards) bool {
 	c := o.view.Commits()
 	isSole := c.DecideLoss(o.self, nil) == LossNone || !g.enabled(guardSoleCopy)
-	return slices.Contains(c.AnyOf, o.self) && isSole && c.Last == o.view.Record.Owner && o.view.Watermark().LSN != 0
+	couldConfirm := slices.Contains(c.AnyOf, o.self)
+	ownerServedLast := c.Last == o.view.Record.Owner
+	hasWatermark := o.view.Watermark().LSN != 0 // without one, a restore, a recovery or a forced promotion has chosen other data
+	return couldConfirm && isSole && ownerServedLast && hasWatermark
 }
 
 // hasRequiredCommits reports whether this replica is current enough for the replication mode.
@@ -168,8 +192,8 @@ func hasRequiredCommits(o observation) (bool, string) {
 		return false, fmt.Sprintf("this node lacks %d bytes, more than maximum_lag_on_failover %d", lag, v.MaxLag)
 	}
 	// The replica must have been streaming when the owner was last seen.
-	if sinceStreaming := o.now.Mono - o.local.StreamedAt; o.local.StreamedAt == 0 ||
-		sinceStreaming > o.recordAge+maxLocalAge+o.timers.Promise {
+	neverStreamed, sinceStreaming := o.local.StreamedAt == 0, o.now.Mono-o.local.StreamedAt
+	if neverStreamed || sinceStreaming > o.recordAge+maxLocalAge+o.timers.Promise {
 		return false, fmt.Sprintf("this node had stopped streaming %s before %s was lost",
 			(sinceStreaming - o.recordAge).Round(time.Millisecond), v.Record.Owner)
 	}
@@ -179,6 +203,7 @@ func hasRequiredCommits(o observation) (bool, string) {
 // decideClaim decides whether the holder of the leader key may become the owner. It handles promotions that Patroni initiates.
 func decideClaim(o observation, g guards) (bool, string) {
 	v := o.view
+	otherServedLast := v.Record != nil && v.Record.LastOpened != "" && v.Record.LastOpened != o.self
 	switch {
 	case o.distrustReason != "":
 		return false, o.distrustReason
@@ -192,7 +217,7 @@ func decideClaim(o observation, g guards) (bool, string) {
 		return false, "this node holds the write lease"
 	case o.oath > 0:
 		return false, fmt.Sprintf("this node has agreed not to take over for %s", o.oath.Round(time.Millisecond))
-	case o.local.Process == Primary && v.Record.LastOpened != o.self && v.Record.LastOpened != "" && g.enabled(guardWritableClaim):
+	case o.local.Process == Primary && otherServedLast && g.enabled(guardWritableClaim):
 		// This node was frozen or partitioned while another took writes, and Patroni gives the key to any primary without
 		// checking for missing commits. It must rejoin as a replica, which Patroni does check.
 		return false, "the local PostgreSQL is writable, but its promotion was not approved"
@@ -251,6 +276,8 @@ func decideOwner(o observation) (Kind, string) {
 // releaseReason returns the reason why the owner must close and release its gate, or "".
 func releaseReason(o observation) string {
 	v := o.view
+	isCrashRecoverySlow := o.recoveringFor >= o.timers.RemedyDelay && !o.local.Restarting
+	standbyCanTakeOver := v.Synchronous && v.HasSuccessor && v.SwitchoverTarget == "" && !v.Paused
 	switch {
 	case o.distrustReason != "":
 		return o.distrustReason
@@ -262,14 +289,23 @@ func releaseReason(o observation) string {
 		return "PostgreSQL is not running"
 	case o.local.Process == Hung && o.hungFor >= o.timers.HungTimeout && v.HasSuccessor:
 		return fmt.Sprintf("PostgreSQL has hung for %s", o.hungFor.Round(time.Second))
-	case o.recoveringFor >= o.timers.RemedyDelay && !o.local.Restarting && v.Synchronous &&
-		v.HasSuccessor && v.SwitchoverTarget == "" && !v.Paused:
+	case isCrashRecoverySlow && standbyCanTakeOver:
 		// After a process crash, PostgreSQL replays the WAL since its last checkpoint. The standby has already replayed it.
 		return fmt.Sprintf("PostgreSQL has been recovering from a crash for %s", o.recoveringFor.Round(time.Second))
-	case o.local.Process == Recovery && o.promotingFor >= 3*o.timers.RemedyDelay && v.HasSuccessor:
+	case o.isPromotionStuck() && v.HasSuccessor:
 		return fmt.Sprintf("PostgreSQL has not been promoted within %s", o.promotingFor.Round(time.Second))
 	}
 	return ""
+}
+
+// isPromotionSlow reports whether the owner has waited so long for its promotion that a restart of Patroni may help.
+func (o observation) isPromotionSlow() bool {
+	return o.local.Process == Recovery && o.promotingFor >= o.timers.RemedyDelay
+}
+
+// isPromotionStuck reports whether the owner has waited so long for its promotion that another node should try.
+func (o observation) isPromotionStuck() bool {
+	return o.local.Process == Recovery && o.promotingFor >= 3*o.timers.RemedyDelay
 }
 
 func orNobody(name string) string {
@@ -289,32 +325,46 @@ const (
 	remedyAbandonPromotion remedy = "give up"
 )
 
-// maxStarvedPromotion limits the wait for a starved Patroni, which may also hang.
+// maxStarvedPromotion limits the wait for a Patroni that lacks CPU time, because it may also hang.
 const maxStarvedPromotion = time.Minute
 
 // decideRemedy chooses the remedy for a stuck promotion or demotion. attempts counts the remedies already applied; otherOwnerFor
 // is how long another node has been the owner.
 func decideRemedy(o observation, attempts int, otherOwnerFor time.Duration) (remedy, string) {
-	v := o.view
-	owner := v.Record != nil && v.Record.Owner == o.self
-	switch {
-	case owner && v.Leader == "" && !v.Paused && !v.HasSuccessor && o.local.Process == Recovery &&
-		o.promotingFor >= 3*o.timers.RemedyDelay && attempts == 0:
-		// After a failed promotion, Patroni backs off for one lease TTL to let other nodes try. A restart clears the backoff.
-		return remedyRestartPatroni, "Patroni leaves the leader key to other nodes, and no other node may take it"
-	case owner && v.Leader == o.self && o.local.Process == Recovery && o.promotingFor >= 3*o.timers.RemedyDelay && v.HasSuccessor:
-		return remedyAbandonPromotion, fmt.Sprintf("PostgreSQL has not been promoted within %s", o.promotingFor.Round(time.Second))
-	case owner && o.local.PatroniStarved && o.promotingFor < maxStarvedPromotion:
-		return remedyNone, "" // a new Patroni would need even more CPU time
-	case owner && v.Leader == o.self && o.local.Process == Recovery && o.promotingFor >= o.timers.RemedyDelay && attempts == 0:
-		return remedyRestartPatroni, fmt.Sprintf("PostgreSQL has not been promoted within %s", o.promotingFor.Round(time.Millisecond))
-	case v.Record != nil && !owner && !v.Paused && o.local.isWritable() && otherOwnerFor >= o.timers.RemedyDelay && attempts == 0:
+	isFirstAttempt := attempts == 0
+	switch r := o.view.Record; {
+	case r == nil:
+		return remedyNone, ""
+	case r.Owner == o.self:
+		return decideOwnerRemedy(o, isFirstAttempt)
+	case !isFirstAttempt || otherOwnerFor < o.timers.RemedyDelay:
+		return remedyNone, ""
+	case o.local.isWritable() && !o.view.Paused:
 		// A hung PostgreSQL responds neither to Patroni nor to a shutdown signal.
 		return remedyStopPostgres, fmt.Sprintf("%s holds the write lease, and the local PostgreSQL has not been demoted within %s",
-			v.Record.Owner, otherOwnerFor.Round(time.Millisecond))
-	case v.Record != nil && !owner && o.admitted && otherOwnerFor >= o.timers.RemedyDelay && attempts == 0:
+			r.Owner, otherOwnerFor.Round(time.Millisecond))
+	case o.admitted:
 		// Stopping Patroni does not cancel a promotion in progress.
 		return remedyStopPostgres, "PostgreSQL may still complete a promotion whose approval has expired"
+	}
+	return remedyNone, ""
+}
+
+// decideOwnerRemedy chooses the remedy on an owner whose PostgreSQL may still wait for its promotion.
+func decideOwnerRemedy(o observation, isFirstAttempt bool) (remedy, string) {
+	v := o.view
+	isLeader := v.Leader == o.self
+	leaderKeyStaysFree := v.Leader == "" && !v.Paused && !v.HasSuccessor
+	switch {
+	case leaderKeyStaysFree && o.isPromotionStuck() && isFirstAttempt:
+		// After a failed promotion, Patroni backs off for one lease TTL to let other nodes try. A restart clears the backoff.
+		return remedyRestartPatroni, "Patroni leaves the leader key to other nodes, and no other node may take it"
+	case isLeader && o.isPromotionStuck() && v.HasSuccessor:
+		return remedyAbandonPromotion, fmt.Sprintf("PostgreSQL has not been promoted within %s", o.promotingFor.Round(time.Second))
+	case o.local.PatroniStarved && o.promotingFor < maxStarvedPromotion:
+		return remedyNone, "" // a new Patroni would need even more CPU time
+	case isLeader && o.isPromotionSlow() && isFirstAttempt:
+		return remedyRestartPatroni, fmt.Sprintf("PostgreSQL has not been promoted within %s", o.promotingFor.Round(time.Millisecond))
 	}
 	return remedyNone, ""
 }

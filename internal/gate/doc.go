@@ -37,6 +37,8 @@
 //   - heartbeat.go and heartbeat_lease.go: the [HeartbeatMachine] and the Machine's side of the heartbeat lease. Subpackage
 //     heartbeat has the process.
 //   - guards.go: the safety rules that mutation tests disable one at a time.
+//   - wal.go, commits.go and loss.go: which nodes have the acknowledged commits, and what a promotion would lose.
+//   - sites.go: the rules for remote nodes and for a site move.
 //   - status.go: status reporting and failover timing.
 //
 // Subpackage kernel has the nftables side.

@@ -75,18 +75,18 @@ type Gate struct {
 
 	mu              sync.Mutex
 	m               *Machine
-	applied         DesiredState // last state sent to the kernel
-	confirmed       bool         // applied is confirmed and not known to have changed
-	waitReason      string
-	lastLoggedWrite string
-	blockedLoggedAt Instant // see logBlockedTakeover
-	renewLatency    time.Duration
-	remedyAttempts  int
-	otherOwnerSince Instant
-	kernelErr       error // from the last update
-	leaseExpired    bool  // the owner's deadline in the kernel has passed
-	expirations     uint64
-	change          chan struct{}
+	applied         DesiredState  // last state sent to the kernel
+	confirmed       bool          // applied is confirmed and not known to have changed
+	waitReason      string        // see Status.Waits
+	lastLoggedWrite string        // the kind and reason of a write that etcd has not answered; its repetitions are logged quietly
+	blockedLoggedAt Instant       // see logBlockedTakeover
+	renewLatency    time.Duration // of the last committed renewal
+	remedyAttempts  int           // since the write lease last changed
+	otherOwnerSince Instant       // when another node's write lease last changed, or the local PostgreSQL was demoted
+	kernelErr       error         // from the last update
+	leaseExpired    bool          // the owner's deadline in the kernel has passed
+	expirations     uint64        // how often that has happened
+	change          chan struct{} // see Changed
 	trace           failoverTracer
 }
 
@@ -115,10 +115,10 @@ type response struct {
 // Run drives the gate until ctx is done. It leaves the kernel unchanged on return, so an owner's gate closes when its promise expires.
 func (g *Gate) Run(ctx context.Context) error {
 	responses, oathsDone := make(chan response, 1), make(chan bool, 1)
-	busy, requestingOaths := false, false
+	busy, requestingOaths := false, false // busy: a transaction is in flight
 	t := time.NewTimer(0)
 	defer t.Stop()
-	var next time.Duration // earliest monotonic time for the next transaction
+	var next time.Duration // earliest monotonic time for the next transaction; 0 = at once
 	for {
 		g.syncKernel(ctx)
 		now := g.cfg.Clock.Now()
@@ -153,7 +153,8 @@ func (g *Gate) Run(ctx context.Context) error {
 		case <-g.kick:
 			next = 0
 		case w := <-g.watchEvents:
-			if next = 0; !busy {
+			next = 0
+			if !busy {
 				next = g.dueAfterWatch(w)
 			}
 		case <-t.C:
@@ -219,7 +220,9 @@ const blockedLogInterval = 10 * time.Second
 // g.mu must be held.
 func (g *Gate) logBlockedTakeover(reason string) {
 	now, r := g.cfg.Clock.Now(), g.m.view.Record
-	if r == nil || g.m.isOwner() || !g.m.quorum || now.Sub(g.m.seenAt) < 2*r.Promise() || now.Sub(g.blockedLoggedAt) < blockedLogInterval {
+	isOwnerOverdue := r != nil && !g.m.isOwner() && now.Sub(g.m.seenAt) >= 2*r.Promise()
+	loggedRecently := now.Sub(g.blockedLoggedAt) < blockedLogInterval
+	if !isOwnerOverdue || !g.m.quorum || loggedRecently {
 		return
 	}
 	g.blockedLoggedAt = now
@@ -279,7 +282,8 @@ func (g *Gate) handleResponse(resp response) bool {
 		g.remedyAttempts = 0
 		g.publish(now)
 	}
-	return changed || (resp.op.Kind != Read && resp.op.Kind != Renew)
+	isRoutine := resp.op.Kind == Read || resp.op.Kind == Renew
+	return changed || !isRoutine
 }
 
 // configureHeartbeat sends any new configuration to the heartbeat process. g.mu must be held.
@@ -339,7 +343,8 @@ func (g *Gate) syncKernel(ctx context.Context) {
 	} else {
 		g.m.ApplyFailed(w)
 	}
-	if err != nil && (g.kernelErr == nil || err.Error() != g.kernelErr.Error()) && ctx.Err() == nil {
+	isNewError := err != nil && (g.kernelErr == nil || err.Error() != g.kernelErr.Error())
+	if isNewError && ctx.Err() == nil {
 		g.log.Error("cannot update the fencing gate", "want", string(w.Mode), "err", err)
 	}
 	previousMode := g.applied.Mode
@@ -455,10 +460,11 @@ func (g *Gate) SetLocal(l LocalState) {
 	}
 	g.trace.recordLocal(l, g.m)
 	mark := g.m.view.Watermark()
-	caughtUp := stateOf(g.m.view) == Closed && !before.WAL.Reaches(mark) && l.WAL.Reaches(mark) // clients are waiting
+	// The owner has released the gate, and this node has just got the WAL that it needs to take over.
+	caughtUp := stateOf(g.m.view) == Closed && !before.WAL.Reaches(mark) && l.WAL.Reaches(mark)
 	g.mu.Unlock()
-	if caughtUp || before.Process != l.Process || before.Timeline != l.Timeline ||
-		before.PatroniUp != l.PatroniUp || before.Restarting != l.Restarting {
+	postgresChanged := before.Process != l.Process || before.Timeline != l.Timeline || before.Restarting != l.Restarting
+	if caughtUp || postgresChanged || before.PatroniUp != l.PatroniUp {
 		g.Kick()
 	}
 }
@@ -593,10 +599,11 @@ func (g *Gate) Extend(ctx context.Context, d time.Duration) error {
 	for {
 		g.Kick()
 		g.mu.Lock()
-		ok := !g.m.IsExtending() && g.confirmed && g.applied.Mode == ModeOwner && g.applied.Until.Mono >= g.m.leaseExpiry.Mono
-		owner := g.m.isOwner()
+		isCommitted := !g.m.IsExtending()
+		isInKernel := g.confirmed && g.applied.Mode == ModeOwner && g.applied.Until.Mono >= g.m.leaseExpiry.Mono
+		isOwner := g.m.isOwner()
 		g.mu.Unlock()
-		if ok || !owner {
+		if (isCommitted && isInKernel) || !isOwner {
 			return nil
 		}
 		t := time.NewTimer(10 * time.Millisecond)

@@ -18,7 +18,7 @@ const (
 	guardOutput                              // outgoing packets are blocked too
 	guardCloseFirst                          // a replica's gate closes before a promotion is admitted
 	guardOutstanding                         // a promise covers any longer, earlier promise
-	guardOath                                // a member under oath does not take over
+	guardOath                                // a member that has agreed not to take over keeps that oath
 	guardUnanimous                           // without a quorum the gate stays open only if all others agree
 	guardPendingPromotion                    // a replica's gate stays closed while a promotion may be pending
 	guardRevoked                             // no heartbeat lease is granted for a revoked revision
@@ -31,7 +31,7 @@ const (
 	guardListedPeers                         // only listed peers hold the gate open
 	guardWatermark                           // a node whose WAL ends before the acknowledged position is not promoted
 	guardRemote                              // a remote replica is not promoted
-	guardSeal                                // the promise that stays in a replaced etcd never expires
+	guardSeal                                // the last promise before a site move (a sealed record) never expires
 	guardKeepSeal                            // a sealed record is not released
 	guardSoleCopy                            // in strict mode a replica takes over only if no other could confirm commits
 	guardNeverOpened                         // the last primary returns only if the gate of its successor has not opened
@@ -40,4 +40,5 @@ const (
 	lastGuard
 )
 
+// enabled reports whether the rule applies, which in production it always does.
 func (g guards) enabled(rule guards) bool { return g&rule == 0 }

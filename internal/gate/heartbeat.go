@@ -55,21 +55,21 @@ type HeartbeatMachine struct {
 	cfg       HeartbeatConfig
 
 	// Grantor state.
-	ready            bool  // the record was read after startedAt
-	maxRevokedRev    int64 // only newer revisions get grants
-	grantsExpireAt   Instant
+	ready            bool               // the record was read after startedAt
+	maxRevokedRev    int64              // only newer revisions get grants
+	grantsExpireAt   Instant            // when all grants of this member have expired
 	lastRequest      map[string]Instant // of any kind, by member
 	lastLeaseRequest Instant
-	nextTick         Instant
+	nextTick         Instant // when this process should run next; a later start shows a suspension
 	resumedAt        Instant // end of this process's last suspension
 
 	// Owner state.
-	until                 Instant
+	until                 Instant            // the heartbeat lease's deadline in the kernel
 	firstReply, lastReply map[string]Instant // of each member's current run of replies
 
 	// Candidate state, for cfg.Rev.
-	revokedBy map[string]bool // peers that have revoked and whose grants have expired
-	retryAt   map[string]Instant
+	revokedBy map[string]bool    // peers that have revoked and whose grants have expired
+	retryAt   map[string]Instant // when to ask a peer again
 }
 
 // NewHeartbeatMachine returns the initial state machine of the member self.
@@ -90,8 +90,9 @@ func (h *HeartbeatMachine) Configure(cfg HeartbeatConfig) {
 		clear(h.retryAt)
 	}
 	h.cfg = cfg
-	// An earlier process can have revoked only this revision or older revisions.
-	if !h.ready && (cfg.ReadAt.Mono >= h.startedAt.Mono || !h.disabled.enabled(guardBoot)) {
+	// An earlier process can have revoked only the revisions up to one that was read after this process started.
+	wasReadAfterStart := cfg.ReadAt.Mono >= h.startedAt.Mono
+	if !h.ready && (wasReadAfterStart || !h.disabled.enabled(guardBoot)) {
 		h.ready = true
 		if h.disabled.enabled(guardBoot) {
 			h.maxRevokedRev = max(h.maxRevokedRev, cfg.Rev)
@@ -141,14 +142,21 @@ func (h *HeartbeatMachine) ScheduleTick(measuring bool, now Instant) time.Durati
 	if peers, _ := h.RenewTargets(now); len(peers) > 0 {
 		delay = HeartbeatInterval
 	}
-	if cfg := h.cfg; cfg.Revoke && cfg.Owner != h.self && len(cfg.Peers) > 0 && h.RevokedRev() == 0 {
-		delay = min(delay, max(revokeDelay(cfg.TTL)-h.silentFor(cfg.Owner, now), revokeTickInterval))
+	if h.mayRevoke() && h.RevokedRev() == 0 {
+		untilRevocation := revokeDelay(h.cfg.TTL) - h.silentFor(h.cfg.Owner, now)
+		delay = min(delay, max(untilRevocation, revokeTickInterval))
 	}
 	h.nextTick = now.Add(delay)
 	return delay
 }
 
+// revokeTickInterval is the tick interval during a revocation.
 const revokeTickInterval = 10 * time.Millisecond
+
+// mayRevoke reports whether this member is a candidate that revokes the heartbeat lease of another owner if that owner falls silent.
+func (h *HeartbeatMachine) mayRevoke() bool {
+	return h.cfg.Revoke && h.cfg.Owner != h.self && len(h.cfg.Peers) > 0
+}
 
 // RecordRequest records a request from a member as a sign of life.
 func (h *HeartbeatMachine) RecordRequest(name string, now Instant) { h.lastRequest[name] = now }
@@ -157,7 +165,9 @@ func (h *HeartbeatMachine) RecordRequest(name string, now Instant) { h.lastReque
 func (h *HeartbeatMachine) Grant(owner string, rev int64, d time.Duration, now Instant) bool {
 	h.RecordRequest(owner, now)
 	h.lastLeaseRequest = now
-	if !h.ready || d <= 0 || d > MaxHeartbeatTTL || (rev <= h.maxRevokedRev && h.disabled.enabled(guardRevoked)) {
+	isValidTTL := d > 0 && d <= MaxHeartbeatTTL
+	isRevoked := rev <= h.maxRevokedRev && h.disabled.enabled(guardRevoked)
+	if !h.ready || !isValidTTL || isRevoked {
 		return false
 	}
 	h.grantsExpireAt = later(h.grantsExpireAt, now.Add(d+Margin(d)))
@@ -167,6 +177,7 @@ func (h *HeartbeatMachine) Grant(owner string, rev int64, d time.Duration, now I
 // revokeDelay returns how long an owner must be silent before a lease with TTL d is revoked. It spans several lost requests.
 func revokeDelay(d time.Duration) time.Duration { return d * 6 / 10 }
 
+// silentFor returns how long this process has been running without a request from the owner.
 func (h *HeartbeatMachine) silentFor(owner string, now Instant) time.Duration {
 	return now.Sub(later(later(h.lastRequest[owner], h.resumedAt), h.startedAt))
 }
@@ -200,7 +211,9 @@ func (h *HeartbeatMachine) HandleGrant(peer string, sent Instant, d time.Duratio
 		sent = now
 	}
 	until = sent.Add(d)
-	if !slices.Contains(h.cfg.Peers, peer) || h.cfg.Owner != h.self || until.Mono <= max(h.until.Mono, now.Mono) {
+	isOwnPeer := h.cfg.Owner == h.self && slices.Contains(h.cfg.Peers, peer)
+	extendsLease := until.Mono > max(h.until.Mono, now.Mono)
+	if !isOwnPeer || !extendsLease {
 		return h.until, false
 	}
 	return until, true
@@ -231,8 +244,9 @@ const (
 func (h *HeartbeatMachine) ResponsivePeers(now Instant) []string {
 	var peers []string
 	for _, name := range slices.Sorted(maps.Keys(h.lastReply)) {
-		if now.Sub(h.lastReply[name]) < responsiveWindow &&
-			h.lastReply[name].Sub(h.firstReply[name]) >= responsiveWindow && len(peers) < maxPeers {
+		repliedRecently := now.Sub(h.lastReply[name]) < responsiveWindow
+		repliedLongEnough := h.lastReply[name].Sub(h.firstReply[name]) >= responsiveWindow
+		if repliedRecently && repliedLongEnough && len(peers) < maxPeers {
 			peers = append(peers, name)
 		}
 	}
@@ -248,7 +262,7 @@ func (h *HeartbeatMachine) Status(now Instant) HeartbeatStatus {
 // RevokeTargets returns, on a candidate, the peers to ask now to revoke the current revision. It handles the local revocation directly.
 func (h *HeartbeatMachine) RevokeTargets(now Instant) (peers []string, cfg HeartbeatConfig) {
 	cfg = h.cfg
-	if !cfg.Revoke || cfg.Owner == h.self || len(cfg.Peers) == 0 || h.silentFor(cfg.Owner, now) < revokeDelay(cfg.TTL) {
+	if !h.mayRevoke() || h.silentFor(cfg.Owner, now) < revokeDelay(cfg.TTL) {
 		return nil, cfg
 	}
 	for _, name := range cfg.Peers {
@@ -270,8 +284,8 @@ const revokeRetryDelay = 50 * time.Millisecond
 // HandleRevoked records that peer has revoked rev and that its grants expire after left.
 func (h *HeartbeatMachine) HandleRevoked(peer string, rev int64, left time.Duration, now Instant) {
 	switch {
-	case rev != h.cfg.Rev:
-	case left > 0: // ask again: only the peer's clock counts
+	case rev != h.cfg.Rev: // a late reply about an earlier revision
+	case left > 0: // ask again then: only the peer's own clock proves that its grants have expired
 		h.retryAt[peer] = now.Add(left)
 	default:
 		h.revokedBy[peer] = true

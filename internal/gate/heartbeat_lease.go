@@ -10,16 +10,16 @@ import (
 // requires their grants.
 //
 // The order matters. First the heartbeat process queries only these peers until all other grants have expired. Then the kernel
-// starts to require a grant. Only then does a record list the peers. A record without peers must be committed before any of this
-// may change.
+// starts to require a grant. Only then does a record list the peers. A record without peers, the fallback record,
+// must be committed before any of this may change.
 type heartbeatLease struct {
-	status      HeartbeatStatus
+	status      HeartbeatStatus // the last one from the heartbeat process
 	peers       []string
-	ttl         time.Duration // of one grant
-	selectedAt  Instant       // when peers and ttl were chosen
-	effectiveAt Instant       // when the heartbeat process was first known to use them
-	lastConfig  HeartbeatConfig
-	// exiting is set when this daemon is about to exit; the heartbeat process may be replaced too.
+	ttl         time.Duration   // of one grant
+	selectedAt  Instant         // when peers and ttl were chosen
+	effectiveAt Instant         // when the heartbeat process was first known to use them
+	lastConfig  HeartbeatConfig // the last one sent to the heartbeat process
+	// exiting is set when this daemon is about to exit, which may replace the heartbeat process too, and during a site move.
 	exiting bool
 	// enforced is set when the kernel is known to require a grant.
 	enforced bool
@@ -50,7 +50,9 @@ func (l *heartbeatLease) selectPeers(d time.Duration, now Instant) {
 // keeps its last configuration while a new daemon does not yet know the state.
 func (m *Machine) NextHeartbeatConfig(now Instant) (cfg HeartbeatConfig, ok bool) {
 	m.heartbeat.selectPeers(m.timers.HeartbeatTTL, now) // the profile may have changed
-	if cfg, ok = m.heartbeatConfig(now); !ok || (m.heartbeat.status.Ready && cfg.isEquivalent(m.heartbeat.lastConfig)) {
+	cfg, ok = m.heartbeatConfig(now)
+	isUpToDate := m.heartbeat.status.Ready && cfg.isEquivalent(m.heartbeat.lastConfig)
+	if !ok || isUpToDate {
 		return cfg, false
 	}
 	m.heartbeat.lastConfig = cfg
@@ -61,19 +63,26 @@ func (m *Machine) NextHeartbeatConfig(now Instant) (cfg HeartbeatConfig, ok bool
 func (c HeartbeatConfig) isEquivalent(previous HeartbeatConfig) bool {
 	same := c.Owner == previous.Owner && c.TTL == previous.TTL &&
 		c.Revoke == previous.Revoke && slices.Equal(c.Peers, previous.Peers)
-	return same && (c.TTL == 0 || (c.Rev == previous.Rev && c.Until == previous.Until))
+	usesLease := c.TTL != 0 // otherwise a renewal of the write lease does not concern the heartbeat process
+	sameRenewal := c.Rev == previous.Rev && c.Until == previous.Until
+	return same && (!usesLease || sameRenewal)
 }
 
+// heartbeatConfig returns the configuration that follows from the last view, or false if the heartbeat process should keep its own.
 func (m *Machine) heartbeatConfig(now Instant) (HeartbeatConfig, bool) {
-	if !m.hasView || m.distrustReason != "" || m.fenceReason != "" ||
-		(m.isOwner() && m.leaseExpiry == (Instant{}) && m.view.Record.State != Closed) {
+	hasUsableView := m.hasView && m.distrustReason == "" && m.fenceReason == ""
+	// An owner that has not renewed yet, as after a restart of its daemon, would send a zero Until, which stops the heartbeats.
+	awaitsFirstRenewal := m.isOwner() && m.leaseExpiry == (Instant{}) && m.view.Record.State != Closed
+	if !hasUsableView || awaitsFirstRenewal {
 		return HeartbeatConfig{}, false
 	}
 	cfg := HeartbeatConfig{At: now, Rev: m.view.RecordRev, ReadAt: m.lastRead}
 	r := m.view.Record
 	switch {
-	case r == nil:
-	case r.IsSealed(): // an earlier heartbeat process may have revoked a higher revision, of the next generation
+	case r == nil: // there is no owner, and so no lease to request or to revoke
+	case r.IsSealed():
+		// A site move is replacing this etcd cluster, and an earlier heartbeat process may have revoked a higher revision in the new
+		// one. Without ReadAt, a new process does not become ready.
 		cfg.Owner, cfg.ReadAt = r.Owner, Instant{}
 	case m.isOwner():
 		cfg.Owner, cfg.Until = r.Owner, m.leaseExpiry
@@ -81,7 +90,7 @@ func (m *Machine) heartbeatConfig(now Instant) (HeartbeatConfig, bool) {
 			cfg.Peers, cfg.TTL = m.heartbeat.peers, m.heartbeat.ttl
 		}
 	default:
-		cfg.Owner, cfg.Revoke = r.Owner, m.quorum && !m.wasSuspended(now)
+		cfg.Owner, cfg.Revoke = r.Owner, m.hasLiveQuorum(now)
 		cfg.Peers, cfg.TTL = r.HeartbeatLease()
 	}
 	return cfg, true
@@ -92,13 +101,15 @@ func (l heartbeatLease) hasHeadroom(now Instant) bool { return l.status.Until.Su
 
 // canRequireHeartbeat reports whether the kernel may be told to require heartbeats, so that the next record can list the peers.
 func (m *Machine) canRequireHeartbeat(now Instant) bool {
-	c := m.heartbeat
-	if m.timers.HeartbeatTTL == 0 || c.ttl != m.timers.HeartbeatTTL || m.extension > 0 || c.exiting ||
-		len(c.peers) == 0 || !slices.Equal(c.peers, c.status.Responsive) {
+	lease := m.heartbeat
+	matchesProfile := m.timers.HeartbeatTTL != 0 && lease.ttl == m.timers.HeartbeatTTL
+	peersRespond := len(lease.peers) > 0 && slices.Equal(lease.peers, lease.status.Responsive)
+	needsLongPromise := m.IsExtending() || lease.exiting // for a restart of the daemon or a site move
+	if !matchesProfile || !peersRespond || needsLongPromise {
 		return false
 	}
-	oldGrantsExpired := c.effectiveAt != (Instant{}) && now.Sub(c.effectiveAt) >= c.ttl+Margin(c.ttl)
-	return (oldGrantsExpired || !m.disabled.enabled(guardListedPeers)) && c.hasHeadroom(now)
+	oldGrantsExpired := lease.effectiveAt != (Instant{}) && now.Sub(lease.effectiveAt) >= lease.ttl+Margin(lease.ttl)
+	return (oldGrantsExpired || !m.disabled.enabled(guardListedPeers)) && lease.hasHeadroom(now)
 }
 
 // requiresHeartbeat reports whether the kernel must require heartbeats while this node's gate is open.
@@ -108,7 +119,8 @@ func (m *Machine) requiresHeartbeat(now Instant) bool {
 
 // advertisePeers adds the heartbeat peers and TTL to r if the kernel enforces the heartbeat lease.
 func (m *Machine) advertisePeers(r *Record, now Instant) {
-	if r.State == Open && m.canRequireHeartbeat(now) && (m.heartbeat.enforced || !m.disabled.enabled(guardKernelFirst)) {
+	isEnforced := m.heartbeat.enforced || !m.disabled.enabled(guardKernelFirst)
+	if r.State == Open && m.canRequireHeartbeat(now) && isEnforced {
 		r.HeartbeatMS, r.HeartbeatPeers = m.heartbeat.ttl.Milliseconds(), strings.Join(m.heartbeat.peers, ",")
 	}
 }
@@ -124,19 +136,18 @@ func (m *Machine) ApplyFailed(w DesiredState) {
 // heartbeatRemaining returns the time left on the heartbeat lease, or the reason why the lease is inactive although the profile
 // enables it.
 func (m *Machine) heartbeatRemaining(now Instant) (left time.Duration, inactiveReason string) {
-	c := m.heartbeat
+	lease := m.heartbeat
 	switch {
-	case c.advertised:
-		return max(c.status.Until.Sub(now), time.Millisecond), ""
-	case m.timers.HeartbeatTTL == 0:
-	case c.status.ConfigAt == (Instant{}):
+	case lease.advertised:
+		return max(lease.status.Until.Sub(now), time.Millisecond), ""
+	case m.timers.HeartbeatTTL == 0: // the profile has no heartbeat lease
+		return 0, ""
+	case lease.status.ConfigAt == (Instant{}):
 		return 0, "the heartbeat process is not running yet"
-	case len(c.status.Responsive) == 0:
+	case len(lease.status.Responsive) == 0:
 		return 0, "no other member answers heartbeats"
-	default:
-		return 0, "heartbeats have only just started"
 	}
-	return 0, ""
+	return 0, "heartbeats have only just started"
 }
 
 // needsFallback reports whether a record without peers must be written immediately, for example because commits succeed but the

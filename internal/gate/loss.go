@@ -14,8 +14,8 @@ const (
 	LossUnknownSettings Loss = "unknown_settings" // like LossNone, but the old primary had not reported its settings
 )
 
-// epochFacts retains facts about the current owner that Patroni or an operator erases just before a promotion.
-// They are used for reports only.
+// epochFacts retains facts about the current ownership (one epoch of the record) that Patroni or an operator erases just before a
+// promotion. They are used for reports only.
 type epochFacts struct {
 	epoch   uint64
 	commits Commits // by the last sync key that this node has not written
@@ -24,6 +24,7 @@ type epochFacts struct {
 	marked  bool    // the record has had a watermark
 }
 
+// update returns the facts after a new view.
 func (e epochFacts) update(self string, v View) epochFacts {
 	r := v.Record
 	if r == nil {
@@ -34,16 +35,22 @@ func (e epochFacts) update(self string, v View) epochFacts {
 	}
 	// A node that Patroni is about to promote overwrites the sync key.
 	isOverwritten := v.Sync.Leader == self || v.Sync.Leader == ""
-	// pgha failover changes the configuration together with the leader key, which voids the strict mode's list that it has relied on.
+	// pgha failover changes Patroni's configuration together with the leader key. That voids Commits.AnyOf in the unchanged sync key,
+	// although the command has relied on that list.
 	hasUsedList := len(e.commits.AnyOf) > 0 && v.Sync.Rev == e.syncRev
-	if v.Leader != self || !isOverwritten && !hasUsedList {
+	keepsEarlierCommits := v.Leader == self && (isOverwritten || hasUsedList)
+	if !keepsEarlierCommits {
 		e.commits, e.syncRev = v.Commits(), v.Sync.Rev
 	}
 	e.commits.Async, e.commits.Last = !v.Synchronous, v.Commits().Last
-	if v.SwitchoverTarget != "" || v.Leader == r.Owner && r.State == Open {
+
+	// A request for a switchover is remembered after Patroni has deleted it, unless the owner goes on serving.
+	ownerIsLeader := v.Leader == r.Owner
+	if v.SwitchoverTarget != "" || (ownerIsLeader && r.State == Open) {
 		e.planned = v.SwitchoverTarget == self
 	}
-	e.marked = r.Acked.LSN != 0 || e.marked && v.Leader != r.Owner
+	// A removed watermark is remembered only while the leader key has left the owner, as in a forced promotion.
+	e.marked = r.Acked.LSN != 0 || (e.marked && !ownerIsLeader)
 	return e
 }
 
@@ -55,10 +62,11 @@ func decideLoss(self string, e epochFacts, v View, wal Position) Loss {
 	mark := v.Watermark()
 	own := Copy{WAL: wal, Behind: mark.LSN == 0 || !wal.Reaches(mark)}
 	copies := map[string]Copy{self: own}
-	// Without force, pgha failover promotes one of these only after it has compared it with the others.
+	// Without --allow-data-loss, pgha failover promotes a node of this list only if no other has more WAL. So count them as equal.
 	for _, name := range e.commits.AnyOf {
 		copies[name] = own
 	}
+	// Behind also stands for a missing watermark here, so LossMissing means only that there is no proof.
 	switch loss := e.commits.DecideLoss(self, copies); {
 	case loss != LossMissing:
 		return loss

@@ -50,31 +50,31 @@ type Machine struct {
 	timers   Timers
 	disabled guards
 
-	view    View
-	hasView bool
+	view    View    // etcd as last read
+	hasView bool    // etcd has been read at least once
 	seenAt  Instant // when the record was first seen at its present revision
 
-	quorumSince   Instant
-	quorum        bool
+	quorum        bool    // the last transaction succeeded
+	quorumSince   Instant // since when transactions have succeeded without interruption
 	lastRead      Instant // send time of the last successful transaction
 	lastUpdate    Instant // lastRead, or a later renewal from the watch
 	readRequested bool    // see [Gate.RequestRead]
 
 	local            LocalState
-	processChangedAt Instant
-	walChangedAt     Instant
+	processChangedAt Instant // when local.Process last changed
+	walChangedAt     Instant // when local.WAL last changed
 
 	// Owner state.
-	leaseExpiry  Instant
-	renewSentAt  Instant
-	extension    time.Duration
-	ownedAt      Instant // when this ownership began
-	wasPrimary   bool    // PostgreSQL was seen writable during this ownership
-	wasOwner     bool    // this daemon owned an earlier record
-	abandonedAt  Instant // when a local promotion failed
-	outstanding  Instant // the kernel may pass clients until then
-	kernelClosed bool    // the kernel has confirmed that the gate is closed
-	admittedAt   Instant // set while an admitted promotion may be pending
+	leaseExpiry  Instant       // until when the gate may be open; zero if only another commit can open it
+	renewSentAt  Instant       // when the last renewal was sent; zero makes the next one due at once
+	extension    time.Duration // a longer promise that has yet to be committed, or 0; see Extend
+	ownedAt      Instant       // when this ownership began, or its promotion last made progress
+	wasPrimary   bool          // PostgreSQL was seen writable during this ownership
+	wasOwner     bool          // this daemon owned an earlier record
+	abandonedAt  Instant       // when a local promotion failed
+	outstanding  Instant       // the kernel may pass clients until then
+	kernelClosed bool          // the kernel has confirmed that the gate is closed
+	admittedAt   Instant       // set while an admitted promotion may be pending
 
 	replicaUntil Instant // see ExtendReplica
 
@@ -114,17 +114,7 @@ func (m *Machine) SetLocal(l LocalState) {
 		m.walChangedAt = l.At
 	}
 	if m.isOwner() {
-		switch {
-		case l.Process == Primary:
-			m.wasPrimary = true
-		case l.Process == Recovery && (m.wasPrimary || m.local.Process == Gone || m.local.Process == Starting):
-			// PostgreSQL was demoted or restarted, and may be promoted again.
-			m.wasPrimary, m.ownedAt = false, l.At
-		case l.Process == Recovery && (l.Replayed > m.local.Replayed || l.PromotionAdvanced):
-			m.ownedAt = l.At // PostgreSQL first replays the received WAL and deletes its recycled segments
-		case l.Process == Recovery && m.view.Record.State == Closed && l.At.Sub(m.ownedAt) >= 6*m.timers.RemedyDelay:
-			m.ownedAt = l.At // no other node took the released gate: retry
-		}
+		m.trackPromotion(l)
 	}
 	// An admission ends when the promotion is observed or PostgreSQL has exited. It outlives the Patroni process that requested it.
 	if l.At.Mono > m.admittedAt.Mono && (l.Process == Primary || l.Process == Gone) {
@@ -133,11 +123,34 @@ func (m *Machine) SetLocal(l LocalState) {
 	m.local = l
 }
 
+// trackPromotion updates wasPrimary and ownedAt on the owner, given the next local state. Setting ownedAt gives the promotion its
+// full time again.
+func (m *Machine) trackPromotion(l LocalState) {
+	if l.Process == Primary {
+		m.wasPrimary = true
+	}
+	if l.Process != Recovery {
+		return
+	}
+	wasRestarted := m.local.Process == Gone || m.local.Process == Starting
+	// Before it accepts writes, PostgreSQL replays the received WAL and deletes its recycled segments.
+	madeProgress := l.Replayed > m.local.Replayed || l.PromotionAdvanced
+	// This node has released the gate after a stuck promotion, and no other node has taken it.
+	shouldRetry := m.view.Record.State == Closed && l.At.Sub(m.ownedAt) >= 6*m.timers.RemedyDelay
+	switch {
+	case m.wasPrimary || wasRestarted: // PostgreSQL is a replica again, and needs another promotion
+		m.wasPrimary, m.ownedAt = false, l.At
+	case madeProgress || shouldRetry:
+		m.ownedAt = l.At
+	}
+}
+
 // isOwner reports whether the last view names this node as the owner.
 func (m *Machine) isOwner() bool {
 	return m.hasView && m.view.Record != nil && m.view.Record.Owner == m.self
 }
 
+// observe returns the input of the decision functions.
 func (m *Machine) observe(now Instant) observation {
 	since := func(t Instant) time.Duration { return max(now.Sub(t), 0) }
 	o := observation{
@@ -150,11 +163,11 @@ func (m *Machine) observe(now Instant) observation {
 	if !m.disabled.enabled(guardOath) {
 		o.oath = 0
 	}
-	if m.quorum && !m.wasSuspended(now) {
+	if m.hasLiveQuorum(now) {
 		o.quorumFor = since(m.quorumSince)
 	}
 	if m.abandonedAt != (Instant{}) {
-		o.cooldown = max(10*m.timers.RemedyDelay-since(m.abandonedAt), 0)
+		o.cooldown = max(m.promotionCooldown()-since(m.abandonedAt), 0)
 	}
 	if m.local.Process == Hung && m.quorum { // no takeover is possible without a quorum
 		o.hungFor = since(m.processChangedAt)
@@ -165,7 +178,8 @@ func (m *Machine) observe(now Instant) observation {
 		} else if m.local.Process == Starting && m.quorum {
 			o.recoveringFor = since(m.processChangedAt)
 		}
-		o.renewNow = m.extension > 0 || m.needsFallback(now) || (m.view.Record.State != Open && m.local.Process == Primary)
+		mustMarkOpen := m.view.Record.State != Open && m.local.Process == Primary
+		o.renewNow = m.IsExtending() || m.needsFallback(now) || mustMarkOpen
 	}
 	return o
 }
@@ -181,27 +195,29 @@ func (m *Machine) desired(now Instant) DesiredState {
 	if m.fenceReason != "" {
 		return DesiredState{Mode: ModeClosed, Reject: true, Reason: m.fenceReason}
 	}
-	if m.superseded && (m.local.Process != Recovery || m.isOwner()) {
+	isReplica := m.local.Process == Recovery
+	if m.superseded && (!isReplica || m.isOwner()) {
 		return DesiredState{Mode: ModeClosed, Reject: true, Reason: reasonSuperseded}
 	}
 	if !m.hasView {
 		return DesiredState{Mode: ModeUnchanged, Reason: "etcd has not been read yet"}
 	}
 	o := m.observe(now)
-	if m.isOwner() && (m.distrustReason == "" || m.local.Process != Recovery) {
+	isDistrustedReplica := m.distrustReason != "" && isReplica // it serves readers even if its diverged etcd calls it the owner
+	if m.isOwner() && !isDistrustedReplica {
 		return m.desiredAsOwner(o)
 	}
 	if o.admitted {
 		return DesiredState{Mode: ModeClosed, Reason: "PostgreSQL may still complete a promotion that was approved earlier"}
 	}
-	if m.local.Process == Recovery {
-		// A verified replica remains a replica until pre_promote requests admission.
+	if isReplica {
+		// A verified replica remains a replica until Patroni's pre_promote hook requests admission.
 		if until := later(m.local.At.Add(m.timers.Promise), m.replicaUntil); until.Mono > now.Mono {
 			return DesiredState{Mode: ModeReplica, Until: until, Reason: "PostgreSQL is in recovery"}
 		}
 	}
 	w := DesiredState{Mode: ModeClosed, Reason: "this node does not hold the write lease"}
-	w.Reject = m.view.Record != nil && m.wasOwner && m.local.Process != Recovery
+	w.Reject = m.view.Record != nil && m.wasOwner && !isReplica // the sessions of a replaced primary cannot resume
 	return w
 }
 
@@ -209,11 +225,12 @@ func (m *Machine) desiredAsOwner(o observation) DesiredState {
 	if reason := releaseReason(o); reason != "" {
 		return DesiredState{Mode: ModeClosed, Reason: reason}
 	}
+	isRestarting := m.local.Process == Gone && m.local.Restarting
 	switch {
-	case m.local.Process == Recovery || (m.local.Process == Gone && m.local.Restarting):
+	case m.local.Process == Recovery || isRestarting:
 		return DesiredState{Mode: ModeClosed, Reason: "PostgreSQL does not accept writes yet"}
 	case m.leaseExpiry.Mono <= o.now.Mono:
-		// Any element in the kernel expires automatically within the promise.
+		// The kernel closes the gate by itself within the promise.
 		return DesiredState{Mode: ModeUnchanged, Reason: "the write lease was not renewed in time"}
 	case m.view.Record.State != Open:
 		return DesiredState{Mode: ModeClosed, Reason: "the lease record is not marked open yet"}
@@ -229,7 +246,7 @@ func (m *Machine) ConfirmApply(w DesiredState) {
 	if m.kernelClosed {
 		m.outstanding = Instant{}
 	}
-	m.heartbeat.enforced = w.Mode != ModeOwner || w.RequireHeartbeat
+	m.heartbeat.enforced = w.Mode != ModeOwner || w.RequireHeartbeat // no writer passes without a heartbeat lease
 }
 
 // BeginApply must be called before w is applied. From then on the kernel may pass clients, whether or not it confirms.
@@ -297,20 +314,22 @@ func (m *Machine) NextOp(now Instant) (Op, string) {
 // sends only renewals, and other nodes read only when a renewal is late, because they watch the record; see
 // [Machine.HandleWatchEvent].
 func (m *Machine) NextDue(sent Instant) Instant {
-	next, r := sent.Add(m.timers.PollInterval), m.view.Record
-	switch {
-	case m.distrustReason != "" && m.fenceReason == "": // no read can lift the distrust
+	if m.distrustReason != "" && m.fenceReason == "" { // no read can lift the distrust, so reads may be rare
 		return sent.Add(m.timers.RenewInterval)
-	case !m.quorum || m.fenceReason != "" || m.extension > 0 || r == nil || r.State != Open:
-	case m.isOwner() && m.local.Process == Primary:
+	}
+	next, r := sent.Add(m.timers.PollInterval), m.view.Record
+	isOpen := r != nil && r.State == Open
+	isSteady := isOpen && m.quorum && m.fenceReason == "" && !m.IsExtending() // otherwise this node polls
+	switch {
+	case isSteady && m.isOwner() && m.local.Process == Primary:
 		next = later(next, m.renewSentAt.Add(m.timers.RenewInterval))
-		if c := m.heartbeat; c.advertised { // leave time to commit a fallback record
-			if end := later(sent.Add(m.timers.PollInterval/10), c.status.Until.Add(-c.ttl/2)); end.Mono < next.Mono {
+		if lease := m.heartbeat; lease.advertised { // leave time to commit a record without peers before the heartbeat lease expires
+			if end := later(sent.Add(m.timers.PollInterval/10), lease.status.Until.Add(-lease.ttl/2)); end.Mono < next.Mono {
 				return end
 			}
 		}
 		return next
-	case !m.isOwner() && m.local.Process == Recovery:
+	case isSteady && !m.isOwner() && m.local.Process == Recovery:
 		next = later(next, m.seenAt.Add(m.timers.RenewInterval+m.timers.PollInterval))
 	}
 	if r != nil && !m.isOwner() { // a candidate acts at expiry, not at the next poll
@@ -336,13 +355,14 @@ func (m *Machine) nextOp(now Instant) (Op, string) {
 	o := m.observe(now)
 	if m.isOwner() {
 		kind, reason := decideOwner(o)
+		keepsSeal := m.sealFor != 0 && m.disabled.enabled(guardKeepSeal) // a release would allow a failover during a site move
 		switch {
 		case kind == Renew:
 			return m.buildWrite(Renew, now, m.renewalState()), reason
-		case kind == Release && (m.sealFor == 0 || !m.disabled.enabled(guardKeepSeal)):
+		case kind == Release && !keepsSeal:
 			return m.buildWrite(Release, now, Closed), reason
 		}
-		if ok, why := decideTakeover(o, m.disabled); ok {
+		if ok, why := decideTakeover(o, m.disabled); ok { // see isReturnOfLastPrimary
 			return m.buildWrite(Takeover, now, Promoting), why
 		}
 		if reason != "" || m.readRequested || now.Sub(m.lastUpdate) >= m.timers.RenewInterval {
@@ -365,6 +385,7 @@ func (m *Machine) nextOp(now Instant) (Op, string) {
 	return m.buildWrite(kind, now, Promoting), reason
 }
 
+// renewalState returns the state that the next renewal publishes.
 func (m *Machine) renewalState() State {
 	switch {
 	case m.local.Process == Primary || (m.wasPrimary && m.local.Process != Recovery):
@@ -382,8 +403,10 @@ func (m *Machine) buildWrite(kind Kind, now Instant, state State) Op {
 	if m.disabled.enabled(guardRecord) {
 		op.Record = &v.RecordRev
 	}
-	// A diverged etcd member may number revisions differently, so the revision alone does not prove that this node owns the record.
-	if m.disabled.enabled(guardLeader) && (kind != Release || m.distrustReason != "") {
+	// A release compares the leader key only if the local etcd member has diverged. That member may number revisions differently, so
+	// the revision alone does not prove that this node owns the record.
+	comparesLeader := kind != Release || m.distrustReason != ""
+	if comparesLeader && m.disabled.enabled(guardLeader) {
 		op.Leader = &v.Leader
 	}
 	var old Record
@@ -398,7 +421,7 @@ func (m *Machine) buildWrite(kind Kind, now Instant, state State) Op {
 	switch kind {
 	case Renew:
 		promise = max(promise, m.extension, m.sealFor)
-		// The kernel gets the base duration, not the promise that covers it. Otherwise each would extend the other forever.
+		// The kernel gets this duration, not the longer promise computed below. Otherwise each would extend the other forever.
 		op.openFor = promise
 		// The kernel may still hold an earlier, longer promise, and the next update may not reach it.
 		if m.disabled.enabled(guardOutstanding) {
@@ -412,7 +435,7 @@ func (m *Machine) buildWrite(kind Kind, now Instant, state State) Op {
 			op.Put.Epoch++
 		}
 		if kind == Takeover {
-			if old.LastOpened == m.self {
+			if old.LastOpened == m.self { // the last primary returns
 				op.SkipTimelines = max(m.local.WAL.Timeline, old.Acked.Timeline)
 			}
 			op.TakeLeader = v.Lease
@@ -439,18 +462,19 @@ func (m *Machine) HandleResult(op Op, r Result, err error, now Instant) {
 		m.quorum = false
 		return
 	}
-	if !m.quorum || m.wasSuspended(op.At) {
+	if !m.hasLiveQuorum(op.At) {
 		m.quorum, m.quorumSince = true, now
 	}
 	m.lastRead, m.lastUpdate = op.At, op.At
-	if r.Committed && op.Kind != Read { // earlier transactions can no longer commit
+	wroteRecord := r.Committed && op.Kind != Read
+	if wroteRecord { // earlier transactions can no longer commit
 		m.minPendingPromise = 0
 		m.heartbeat.advertised = m.heartbeat.advertised && op.Put.HeartbeatMS > 0
 	}
 	if !m.hasView || r.View.RecordRev != m.view.RecordRev {
 		m.seenAt = now
 	}
-	wasOwner, leader := m.isOwner(), m.view.Leader
+	wasOwner, wasLeader := m.isOwner(), m.view.Leader == m.self
 	m.view, m.hasView = r.View, true
 	if !m.isOwner() {
 		m.wasOwner = m.wasOwner || wasOwner
@@ -459,10 +483,10 @@ func (m *Machine) HandleResult(op Op, r Result, err error, now Instant) {
 	}
 	if !wasOwner {
 		m.ownedAt, m.wasPrimary, m.leaseExpiry = now, m.local.Process == Primary, Instant{}
-	} else if leader != m.self && m.view.Leader == m.self && !m.wasPrimary {
-		m.ownedAt = now // Patroni has regained the key and gets another attempt
+	} else if !wasLeader && m.view.Leader == m.self && !m.wasPrimary {
+		m.ownedAt = now // Patroni has regained the leader key and gets another attempt at the promotion
 	}
-	if r.Committed && op.Kind != Read && op.Kind != Release && !m.superseded {
+	if wroteRecord && op.Kind != Release && !m.superseded {
 		from := op.At
 		if !m.disabled.enabled(guardSendTime) {
 			from = now
@@ -492,20 +516,26 @@ const maxReadInterval = 5 * time.Second
 // all etcd members. Only a timely, plain renewal by the last read owner does. now must be read after the event arrived. Events
 // may be late, duplicated or reordered, but never precede their commit.
 func (m *Machine) HandleWatchEvent(r Record, rev int64, now Instant) bool {
-	if !m.quorum || m.wasSuspended(now) || now.Sub(m.lastRead) >= maxReadInterval ||
-		m.distrustReason != "" || m.view.Record == nil || m.isOwner() {
+	hasRecentRead := m.hasLiveQuorum(now) && now.Sub(m.lastRead) < maxReadInterval
+	watchesOtherOwner := m.view.Record != nil && !m.isOwner()
+	if !hasRecentRead || !watchesOtherOwner || m.distrustReason != "" {
 		return false
 	}
-	expected := *m.view.Record
-	expected.Seq, expected.Acked = r.Seq, r.Acked
-	// A new heartbeat process needs a read, and the heartbeat lease relies only on reads.
-	if r != expected || r.State != Open || r.HeartbeatMS > 0 || !m.heartbeat.status.Ready || rev <= m.view.RecordRev {
+	renewed := *m.view.Record
+	renewed.Seq, renewed.Acked = r.Seq, r.Acked // a renewal changes nothing else
+	isPlainRenewal := r == renewed && r.State == Open && rev > m.view.RecordRev
+	// The heartbeat lease relies only on reads, and a new heartbeat process needs one to become ready.
+	heartbeatNeedsRead := r.HeartbeatMS > 0 || !m.heartbeat.status.Ready
+	if !isPlainRenewal || heartbeatNeedsRead {
 		return false
 	}
 	m.view.Record, m.view.RecordRev = &r, rev
 	m.seenAt, m.lastUpdate = now, now
 	return true
 }
+
+// hasLiveQuorum reports whether the last transaction succeeded, and this node has not been suspended since.
+func (m *Machine) hasLiveQuorum(now Instant) bool { return m.quorum && !m.wasSuspended(now) }
 
 // wasSuspended reports whether the gap since the last update shows that this node was suspended, and so was not watching the record.
 func (m *Machine) wasSuspended(at Instant) bool {
@@ -523,8 +553,8 @@ func (m *Machine) ExtendReplica(d time.Duration) {
 	}
 }
 
-// CancelExtend undoes [Machine.Extend] if the daemon does not restart after all. A seal stays in force: peers could revoke a
-// sealed record that listed them.
+// CancelExtend undoes [Machine.Extend] if the daemon does not restart after all. During a site move, the effect of
+// [Machine.Seal] remains, which keeps the heartbeat lease off: peers could revoke a sealed record that listed them.
 func (m *Machine) CancelExtend() { m.Seal(m.sealFor) }
 
 // IsExtending reports whether the extended promise has yet to be committed.
@@ -534,9 +564,9 @@ func (m *Machine) IsExtending() bool { return m.extension > 0 }
 // fail while its gate is still open.
 func (m *Machine) NeedsOaths(now Instant) (time.Duration, bool) {
 	// An owner that knows it has lost the lease never holds its gate open.
-	ok := m.fenceReason == "" && m.distrustReason == "" && m.isOwner() && !m.quorum && m.wasPrimary &&
-		m.leaseExpiry.Mono > now.Mono && m.view.Record.State == Open
-	if !ok {
+	isTrustedOwner := m.isOwner() && m.fenceReason == "" && m.distrustReason == ""
+	isGateOpen := m.wasPrimary && m.leaseExpiry.Mono > now.Mono && stateOf(m.view) == Open
+	if !isTrustedOwner || !isGateOpen || m.quorum {
 		return 0, false
 	}
 	// Never exceed the promise in the record, including a record whose response was lost: a restarted member forgets its oath and
@@ -552,6 +582,9 @@ func (m *Machine) NeedsOaths(now Instant) (time.Duration, bool) {
 // is considered stuck, and waiting does not help.
 const stuckOwnerTimeout = 30 * time.Second
 
+// maxOath is the longest oath that a member grants.
+const maxOath = time.Minute
+
 // GrantOath handles the owner's request for an oath: an agreement that this node will not become the owner for d. An error is a refusal.
 //
 // A transaction from this node that is in flight, or whose response was lost, does not matter. It was sent when the owner's gate
@@ -559,15 +592,17 @@ const stuckOwnerTimeout = 30 * time.Second
 // effect (see RecordOaths).
 func (m *Machine) GrantOath(owner string, epoch uint64, d time.Duration, now Instant) error {
 	r := m.view.Record
+	knowsOtherOwnership := m.hasView && r != nil && (r.Owner != owner || r.Epoch != epoch)
+	quorumWithoutRenewal := min(now.Sub(m.quorumSince), now.Sub(m.seenAt))
 	switch {
-	case m.distrustReason != "" && d <= time.Minute:
-		// This node will not take over, and has no trusted data on which to refuse.
-	case m.hasView && r != nil && (r.Owner != owner || r.Epoch != epoch):
+	case m.distrustReason != "" && d <= maxOath:
+		// Agree: this node will not take over, and has no trusted data on which to refuse.
+	case knowsOtherOwnership:
 		return fmt.Errorf("%s has held the write lease since epoch %d", r.Owner, r.Epoch)
-	case m.quorum && !m.wasSuspended(now) && min(now.Sub(m.quorumSince), now.Sub(m.seenAt)) >= stuckOwnerTimeout:
+	case m.hasLiveQuorum(now) && quorumWithoutRenewal >= stuckOwnerTimeout:
 		return fmt.Errorf("this node has a quorum, and %s has not renewed its write lease for %s",
 			owner, now.Sub(m.seenAt).Round(time.Second))
-	case d > time.Minute:
+	case d > maxOath:
 		return fmt.Errorf("%s is longer than any write lease", d)
 	}
 	m.oathUntil = later(m.oathUntil, now.Add(d+Margin(d)))
@@ -595,7 +630,7 @@ func (m *Machine) Fence(reason string) { m.fenceReason = reason }
 // Distrust marks the local etcd member as diverged from the others. Until Distrust(""), the node neither becomes nor remains the
 // owner. A replica keeps serving readers, because PostgreSQL itself confirms that role.
 func (m *Machine) Distrust(reason string) {
-	if (reason == "") != (m.distrustReason == "") {
+	if isDistrusted, wasDistrusted := reason != "", m.distrustReason != ""; isDistrusted != wasDistrusted {
 		m.leaseExpiry = Instant{} // only a later commit reopens the gate
 	}
 	m.distrustReason = reason
@@ -607,10 +642,13 @@ func (m *Machine) DeferOwnership(reason string) { m.deferReason = reason }
 
 // AbandonPromotion starts a cooldown during which this node leaves promotions to other nodes.
 func (m *Machine) AbandonPromotion(now Instant) {
-	if m.abandonedAt == (Instant{}) || now.Sub(m.abandonedAt) >= 10*m.timers.RemedyDelay {
+	if m.abandonedAt == (Instant{}) || now.Sub(m.abandonedAt) >= m.promotionCooldown() {
 		m.abandonedAt = now
 	}
 }
+
+// promotionCooldown is how long a node does not take over after it has abandoned a promotion.
+func (m *Machine) promotionCooldown() time.Duration { return 10 * m.timers.RemedyDelay }
 
 func later(a, b Instant) Instant {
 	if a.Mono > b.Mono {

@@ -48,7 +48,8 @@ func (r Record) Promise() time.Duration { return time.Duration(r.PromiseMS) * ti
 // HeartbeatLease returns the peers and TTL of the heartbeat lease. It returns no peers if the lease is unused or its fields are
 // invalid, which is safe because the promise always applies too.
 func (r Record) HeartbeatLease() (peers []string, ttl time.Duration) {
-	if r.HeartbeatMS <= 0 || r.HeartbeatMS > MaxHeartbeatTTL.Milliseconds() || r.HeartbeatPeers == "" || r.State != Open {
+	hasValidTTL := r.HeartbeatMS > 0 && r.HeartbeatMS <= MaxHeartbeatTTL.Milliseconds()
+	if !hasValidTTL || r.HeartbeatPeers == "" || r.State != Open {
 		return nil, 0
 	}
 	return strings.Split(r.HeartbeatPeers, ","), time.Duration(r.HeartbeatMS) * time.Millisecond
@@ -69,9 +70,10 @@ func ParseRecord(data []byte) (Record, error) {
 	if err := json.Unmarshal(data, &r); err != nil {
 		return Record{}, fmt.Errorf("parse gate record: %w", err)
 	}
-	// An overflowing promise would appear expired.
-	if r.Owner == "" || r.PromiseMS <= 0 || r.Promise().Milliseconds() != r.PromiseMS ||
-		(r.State != Promoting && r.State != Open && r.State != Closed) {
+	overflows := r.Promise().Milliseconds() != r.PromiseMS // such a promise would appear expired
+	hasValidPromise := r.PromiseMS > 0 && !overflows
+	hasKnownState := r.State == Promoting || r.State == Open || r.State == Closed
+	if r.Owner == "" || !hasValidPromise || !hasKnownState {
 		return Record{}, fmt.Errorf("parse gate record: %s is invalid", data)
 	}
 	return r, nil
@@ -151,8 +153,8 @@ type Op struct {
 	// TakeLeader, if not 0, is the etcd lease with which the same transaction sets the leader key to this node. The key is
 	// overwritten, never deleted, because a live old primary would reacquire it.
 	TakeLeader int64
-	// SkipTimelines, if not 0, is this node's timeline. The transaction then ends any switchover, and keeps the promotion off the next
-	// timelines: the replaced owner may have taken one without recording it.
+	// SkipTimelines, if not 0, is this node's timeline. The transaction then ends any switchover, and makes the promotion skip the
+	// next timeline numbers: the replaced owner may have taken one without recording it.
 	SkipTimelines int
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 // A site move replaces the etcd cluster that holds the record. The rules in this file keep the old cluster from choosing an owner
-// afterwards (docs/fencing.md).
+// afterwards: the owner "seals" the record there, with a promise that never expires (docs/fencing.md).
 
 // SealedPromise is the promise of a sealed record. No candidate outlasts it.
 const SealedPromise = 100 * 365 * 24 * time.Hour
@@ -31,7 +31,8 @@ func (r Record) validityText(left time.Duration) string {
 func isBarredBySite(o observation) bool {
 	v := o.view
 	inSyncKey := v.Synchronous && (v.Sync.Leader == o.self || slices.Contains(v.Sync.Standbys, o.self))
-	return o.remote && !inSyncKey && (v.Record == nil || v.Record.Owner != o.self)
+	isOwner := v.Record != nil && v.Record.Owner == o.self
+	return o.remote && !inSyncKey && !isOwner
 }
 
 // SetRemote records whether this node is outside the active site.
@@ -42,11 +43,13 @@ func (m *Machine) Seal(d time.Duration) { m.sealFor, m.extension, m.heartbeat.ex
 
 // IsSealed reports whether a sealed record has been committed since Seal. No transaction that was sent earlier can replace it.
 func (m *Machine) IsSealed() bool {
-	return m.sealFor > 0 && m.extension == 0 && m.isOwner() && (m.view.Record.IsSealed() || !m.disabled.enabled(guardSeal))
+	isCommitted := m.sealFor > 0 && m.extension == 0 // Seal sets both, and the next committed renewal clears the extension
+	return isCommitted && m.isOwner() && (m.view.Record.IsSealed() || !m.disabled.enabled(guardSeal))
 }
 
-// SetSuperseded records whether the local etcd member belongs to a replaced generation. Meanwhile the node neither serves as the
-// owner nor writes to etcd: a release would only start a failover in that generation. A replica keeps serving readers.
+// SetSuperseded records whether the local etcd member belongs to an etcd cluster (a generation) that a recovery or a site
+// move has replaced. Meanwhile the node neither serves as the owner nor writes to etcd: a release would only start a failover in the
+// replaced cluster. A replica keeps serving readers.
 func (m *Machine) SetSuperseded(superseded bool) {
 	if superseded != m.superseded {
 		m.leaseExpiry, m.quorum = Instant{}, false

@@ -130,18 +130,22 @@ type failoverTracer struct {
 	self       string
 	onComplete func(Failover)
 	facts      epochFacts
-	// The last owner whose gate was seen open. A recovery rewrites the record, which is no sign of life of that owner.
+	// The last owner whose gate was seen open. A recovery of the cluster rewrites the record, which is no sign of life of that owner.
 	openOwner string
 	openAt    Instant
 
-	f                                          Failover
-	requested, acquired                        bool // ownership
-	lastSeenAt, sentAt, acquiredAt, writableAt Instant
+	f          Failover // the change in progress
+	requested  bool     // this node has sent a transaction to become the owner, and does not know yet that it is
+	acquired   bool     // this node is the owner, and its gate is not open yet
+	lastSeenAt Instant  // the old owner's last sign of life
+	sentAt     Instant  // when this node asked to become the owner
+	acquiredAt Instant  // when this node learned that it is the owner
+	writableAt Instant  // when PostgreSQL accepted writes; zero until then
 }
 
 // recordSend records a transaction that would make this node the owner.
 func (t *failoverTracer) recordSend(op Op, m *Machine) {
-	if op.Kind != Takeover && op.Kind != Claim || m.isOwner() {
+	if changesOwner := (op.Kind == Takeover || op.Kind == Claim) && !m.isOwner(); !changesOwner {
 		return
 	}
 	t.requested = true
@@ -165,20 +169,22 @@ func (t *failoverTracer) recordSend(op Op, m *Machine) {
 	}
 }
 
+// recordResponse notes when this node becomes the owner, and reports the failover once the record says that its gate is open.
 func (t *failoverTracer) recordResponse(resp response, m *Machine, now Instant) {
 	t.facts = t.facts.update(t.self, m.view)
 	if stateOf(m.view) == Open {
 		t.openOwner, t.openAt = ownerOf(m.view), m.seenAt
 	}
+	hasPublishedOpen := resp.res.Committed && resp.op.Kind == Renew && resp.op.Put.State == Open
 	switch {
 	case t.requested && m.isOwner() && m.view.Record.Epoch == t.f.Epoch:
 		// Rely on the record, because the response may be lost, for example when etcd loses its leader.
 		t.requested, t.acquired = false, true
 		t.acquiredAt, t.writableAt = now, Instant{}
 		t.f.Admit = now.Sub(t.sentAt)
-	case t.acquired && !m.isOwner():
+	case t.acquired && !m.isOwner(): // the ownership has ended before the gate opened
 		t.acquired = false
-	case t.acquired && resp.res.Committed && resp.op.Kind == Renew && resp.op.Put.State == Open && t.writableAt != (Instant{}):
+	case t.acquired && hasPublishedOpen && t.writableAt != (Instant{}):
 		t.acquired = false
 		t.f.Route = now.Sub(t.writableAt)
 		if t.onComplete != nil {
@@ -187,8 +193,10 @@ func (t *failoverTracer) recordResponse(resp response, m *Machine, now Instant) 
 	}
 }
 
+// recordLocal notes when the new owner's PostgreSQL first accepts writes.
 func (t *failoverTracer) recordLocal(l LocalState, m *Machine) {
-	if t.acquired && t.writableAt == (Instant{}) && l.Process == Primary && m.isOwner() {
+	awaitsPromotion := t.acquired && t.writableAt == (Instant{})
+	if awaitsPromotion && l.Process == Primary && m.isOwner() {
 		t.writableAt = later(l.At, t.acquiredAt)
 		t.f.Promote = t.writableAt.Sub(t.acquiredAt)
 	}

@@ -1,6 +1,10 @@
 package gate
 
-import "fmt"
+import (
+	"fmt"
+
+	"pgha/internal/base/wal"
+)
 
 // Position is a point in the WAL. The zero value means unknown.
 type Position struct {
@@ -10,7 +14,7 @@ type Position struct {
 
 // String formats the LSN as PostgreSQL does.
 func (p Position) String() string {
-	return fmt.Sprintf("%X/%X on timeline %d", p.LSN>>32, uint32(p.LSN), p.Timeline)
+	return fmt.Sprintf("%s on timeline %d", wal.FormatLSN(p.LSN), p.Timeline)
 }
 
 // Reaches reports whether WAL that ends at p can contain q. A higher LSN on an older
@@ -61,24 +65,32 @@ type WALCheck struct {
 // checkWAL decides whether this node has all the WAL that a promotion requires. A remote replica counts as behind.
 func checkWAL(o observation, g guards) WALCheck {
 	mark := o.view.Watermark()
-	// Patroni checks neither the lag nor the timeline of a node that already holds the leader key, as after a late promotion.
+	if isBarredBySite(o) && g.enabled(guardRemote) {
+		return WALCheck{Refusal: "this node is not in the active site", Behind: true}
+	}
+	if mark.LSN == 0 || !g.enabled(guardWatermark) { // there is no position to reach
+		return WALCheck{}
+	}
+	// An asynchronous replica may lack commits, as far as maximum_lag_on_failover allows.
+	isAsyncReplica := !o.view.Synchronous && o.view.Record.LastOpened != o.self
+	// But Patroni checks neither the lag nor the timeline of a node that already holds the leader key, as after a late promotion.
 	missesTimeline := o.local.WAL.Timeline != 0 && o.local.WAL.Timeline < mark.Timeline
 	switch {
-	case isBarredBySite(o) && g.enabled(guardRemote):
-		return WALCheck{"this node is not in the active site", true}
-	case mark.LSN == 0 || !g.enabled(guardWatermark):
 	case o.local.Process == Primary: // there is nothing to promote
-	case !o.view.Synchronous && o.view.Record.LastOpened != o.self && !missesTimeline: // maximum_lag_on_failover limits the loss
+		return WALCheck{}
+	case isAsyncReplica && !missesTimeline:
+		return WALCheck{}
 	case o.local.Process != Recovery || o.local.WAL.LSN == 0:
 		return WALCheck{Refusal: "the WAL position of this node is not known yet"}
 	case !o.local.WAL.Reaches(mark):
-		return WALCheck{fmt.Sprintf("this node's WAL ends at %s, but commits were acknowledged up to %s", o.local.WAL, mark), true}
+		refusal := fmt.Sprintf("this node's WAL ends at %s, but commits were acknowledged up to %s", o.local.WAL, mark)
+		return WALCheck{Refusal: refusal, Behind: true}
 	}
 	return WALCheck{}
 }
 
-// CheckWAL compares this node's WAL with the watermark. Patroni must ask before it writes the sync key,
-// which it does ahead of [Machine.Admit]: afterwards the node with all commits is no candidate any more.
+// CheckWAL compares this node's WAL with the watermark. Patroni must ask this before it rewrites the sync key for a promotion,
+// because that removes the node that has all commits from the candidates. [Machine.Admit] comes too late for that.
 func (m *Machine) CheckWAL(now Instant) WALCheck {
 	if !m.hasView {
 		return WALCheck{Refusal: "etcd has not been read yet"}

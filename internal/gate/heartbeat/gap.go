@@ -20,9 +20,9 @@ const minGap = 400 * time.Millisecond
 
 // gapDetector measures periods without replies.
 type gapDetector struct {
-	since        gate.Instant // when the first unanswered request was due
-	lastAnswered gate.Instant // when the last answered request was sent
-	last         map[string]clockSample
+	since        gate.Instant           // when the first unanswered request was due; zero if there is none
+	lastAnswered gate.Instant           // when the last answered request was sent
+	last         map[string]clockSample // by peer; nil until the first reply
 }
 
 // clockSample holds both hosts' clocks at the time of a reply.
@@ -39,22 +39,22 @@ func (d *gapDetector) recordRequest(due gate.Instant) {
 // was frozen, as in a paused VM.
 func (d *gapDetector) recordReply(peer string, remote time.Duration, sent, now gate.Instant) time.Duration {
 	var frozen time.Duration
-	if r, ok := d.last[peer]; ok && now.Mono-r.local < time.Minute { // clocks drift apart
+	if r, ok := d.last[peer]; ok && now.Mono-r.local < time.Minute { // over a longer time, the clocks drift apart
 		frozen = max((remote-r.remote)-(now.Mono-r.local), 0)
-		if frozen < minGap { // network latency and clock drift
+		if frozen < minGap { // network latency and clock drift explain this much
 			frozen = 0
 		}
 	}
-	first := d.last == nil   // no peer may have been running before
+	first := d.last == nil   // silence before the first reply is no gap: the peers may not have been running
 	if first || frozen > 0 { // the other peers' samples predate the pause too
 		d.last = map[string]clockSample{}
 	}
 	d.last[peer] = clockSample{now.Mono, remote}
-	if d.since == (gate.Instant{}) || sent.Mono < d.since.Mono {
+	if d.since == (gate.Instant{}) || sent.Mono < d.since.Mono { // the reply ends no run of unanswered requests
 		return frozen
 	}
 	gap := sent.Sub(d.since)
-	if gap > 0 { // the gap began some time after the last answered request
+	if gap > 0 { // assume that the gap began halfway between the last answered and the first unanswered request
 		gap += min(d.since.Sub(d.lastAnswered), gate.MeasureInterval) / 2
 	}
 	gap += frozen

@@ -80,17 +80,17 @@ type Agent struct {
 	membership      Membership
 	conn            *net.UDPConn
 	kernel          Kernel
-	pending         map[uint64]request
-	lastID          uint64
+	pending         map[uint64]request      // by ID
+	lastID          uint64                  // of a request; it starts at a random value, so that an old reply matches no new request
 	lastSent        map[string]gate.Instant // by member
 	lastReply       map[string]gate.Instant // by member; only replies with its current secret
 	previousSecret  []byte                  // nil if unknown
-	rotatedAt       gate.Instant
+	rotatedAt       gate.Instant            // when previousSecret was replaced
 	detector        gapDetector
-	gaps            []Gap
+	gaps            []Gap // not yet delivered to the daemon
 	problem         error
 	lastReport      Report
-	loggedRevokeRev int64
+	loggedRevokeRev int64 // the last revision whose revocation was logged
 }
 
 // New returns an Agent, which is idle until SetMembership is called.
@@ -192,7 +192,7 @@ func (a *Agent) tick() time.Duration {
 	}
 	peers, cfg := a.m.RenewTargets(now)
 	for _, name := range peers {
-		if now.Sub(a.lastSent[name]) >= gate.HeartbeatInterval*9/10 { // configurations and replies trigger extra ticks
+		if now.Sub(a.lastSent[name]) >= gate.HeartbeatInterval*9/10 { // skip the extra ticks that configurations and replies cause
 			a.sendRequest(name, now, message{Rev: cfg.Rev, TTL: cfg.TTL})
 			a.detector.recordRequest(due)
 		}
@@ -222,6 +222,7 @@ func (a *Agent) isReplyOverdue(now gate.Instant) bool {
 	return a.detector.since != (gate.Instant{}) && now.Sub(a.detector.since) >= gate.MeasureInterval/2
 }
 
+// isMeasuring reports whether this member measures gaps, which only a data node does.
 func (a *Agent) isMeasuring() bool { return a.membership.PostgresPort != 0 }
 
 // pingMembers pings all peers, so that one failed peer does not count as a gap, and pings faster while none replies. An owner
@@ -317,16 +318,16 @@ func (a *Agent) handlePacket(p []byte, from netip.AddrPort) {
 func (a *Agent) handleRequest(name string, from netip.AddrPort, secret []byte, req message, now gate.Instant) {
 	reply := message{IsReply: true, ID: req.ID, Clock: now.Mono, StaleKey: !bytes.Equal(secret, a.membership.Secret)}
 	switch {
-	case req.TTL == 0:
+	case req.TTL == 0: // a ping
 		a.m.RecordRequest(name, now)
-	case req.Owner != "":
+	case req.Owner != "": // a candidate asks for a revocation
 		reply.Left, reply.OK = a.m.Revoke(req.Owner, req.Rev, req.TTL, now)
 		if a.loggedRevokeRev != req.Rev {
 			a.loggedRevokeRev = req.Rev
 			a.cfg.Log.Info("asked to revoke the heartbeat lease of an unresponsive primary", "by", name, "owner", req.Owner,
 				"revision", req.Rev, "closes", reply.OK, "over_in", reply.Left)
 		}
-	default:
+	default: // the owner asks for a heartbeat lease
 		reply.OK = a.m.Grant(name, req.Rev, req.TTL, now)
 	}
 	a.send(DeriveKey(secret, name), from, reply)
@@ -348,8 +349,8 @@ func (a *Agent) handleReply(name string, reply message, now gate.Instant) {
 		a.wake()
 	}
 	switch {
-	case !reply.OK:
-	case req.Owner != "":
+	case !reply.OK: // a refusal, or the reply to a ping
+	case req.Owner != "": // the request was for a revocation
 		a.m.HandleRevoked(name, req.Rev, reply.Left, now)
 		a.wake()
 	default:
@@ -363,8 +364,9 @@ const maxGaps = 100
 // applyGrant extends the heartbeat lease in the kernel.
 func (a *Agent) applyGrant(name string, req request, now gate.Instant) {
 	until, ok := a.m.HandleGrant(name, req.sent, req.TTL, now)
-	if !ok || a.kernel == nil || until.Sub(a.m.Expiry()) < gate.HeartbeatInterval/2 {
-		return // another peer has just extended it
+	wasJustExtended := until.Sub(a.m.Expiry()) < gate.HeartbeatInterval/2 // by another peer's grant
+	if !ok || a.kernel == nil || wasJustExtended {
+		return
 	}
 	if err := a.kernel.RenewHeartbeat(context.Background(), until); err != nil {
 		a.problem = err
@@ -400,17 +402,18 @@ func (a *Agent) report(now gate.Instant) {
 
 func (r Report) isEquivalent(other Report) bool {
 	a, b := r.Status, other.Status
-	return a.ConfigAt == b.ConfigAt && a.Ready == b.Ready && a.Until == b.Until &&
-		a.RevokedRev == b.RevokedRev && slices.Equal(a.Responsive, b.Responsive) &&
-		len(r.Gaps) == len(other.Gaps) && slices.Equal(r.StaleKeys, other.StaleKeys) && r.Problem == other.Problem
+	sameStatus := a.ConfigAt == b.ConfigAt && a.Ready == b.Ready && a.Until == b.Until &&
+		a.RevokedRev == b.RevokedRev && slices.Equal(a.Responsive, b.Responsive)
+	return sameStatus && len(r.Gaps) == len(other.Gaps) && slices.Equal(r.StaleKeys, other.StaleKeys) && r.Problem == other.Problem
 }
 
 // AckReport records that r was delivered, and drops its gaps from the buffer.
 func (a *Agent) AckReport(r Report) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	wasDelivered := func(g Gap) bool { return len(r.Gaps) > 0 && !g.At.After(r.Gaps[len(r.Gaps)-1].At) }
 	n := 0
-	for n < len(a.gaps) && len(r.Gaps) > 0 && !a.gaps[n].At.After(r.Gaps[len(r.Gaps)-1].At) {
+	for n < len(a.gaps) && wasDelivered(a.gaps[n]) {
 		n++
 	}
 	a.gaps = slices.Clone(a.gaps[n:])
@@ -421,6 +424,6 @@ func (a *Agent) AckReport(r Report) {
 func (a *Agent) ForceReport() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.lastReport = Report{Problem: "nothing was told yet"}
+	a.lastReport = Report{Problem: "nothing was told yet"} // never sent; it only differs from every real report
 	a.wake()
 }

@@ -21,8 +21,8 @@ type message struct {
 	Owner string        `json:"owner,omitempty"`
 
 	// Reply fields.
-	OK    bool          `json:"yes,omitempty"`
-	Left  time.Duration `json:"left,omitempty"`
+	OK    bool          `json:"yes,omitempty"`   // the lease was granted, or revoked
+	Left  time.Duration `json:"left,omitempty"`  // after a revocation: until the responder's earlier grants expire
 	Clock time.Duration `json:"clock,omitempty"` // the responder's monotonic clock
 	// StaleKey is set if the request's key is outdated but still in its grace period.
 	StaleKey bool `json:"former,omitempty"`

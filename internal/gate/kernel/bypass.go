@@ -117,7 +117,8 @@ func (k *Kernel) RemoveBypass(ctx context.Context) error {
 	return k.release(ctx, bypassTable)
 }
 
-// holdNAT creates natHolderTable on a connection of its own, because an error closes the other one. The bypass also works without it.
+// holdNAT creates natHolderTable. That table lives as long as the netlink connection that created it, so it gets its own: any error
+// closes k.conn. Failures are ignored, because the bypass also works without the table.
 func (k *Kernel) holdNAT(layout BypassLayout) {
 	if k.natHolder != nil {
 		return
@@ -198,6 +199,7 @@ func addBypassChain(nft *nftables.Conn, c *nftables.Chain, rules ...[]expr.Any) 
 	}
 }
 
+// translateRules pass a new connection to clientRules while its port is in the set "new".
 func (b BypassLayout) translateRules() (rules [][]expr.Any) {
 	for _, a := range b.Addresses {
 		// Only a SYN: connection tracking also takes an older session of HAProxy for a new connection.
@@ -206,6 +208,7 @@ func (b BypassLayout) translateRules() (rules [][]expr.Any) {
 	return rules
 }
 
+// expireRules reset a translated session once the port that its client has used is no longer in the set "sessions".
 func (b BypassLayout) expireRules(port uint16) [][]expr.Any {
 	return [][]expr.Any{
 		rule(isPort(offsetDest, port), loadOriginalPort(), &expr.Lookup{SourceRegister: 1, SetName: setSessions},
@@ -217,8 +220,9 @@ func (b BypassLayout) expireRules(port uint16) [][]expr.Any {
 	}
 }
 
-// showOriginalRule needs less than isTranslated, because the packet still has PostgreSQL's address and port. Like deliverRule, it ends
-// after the port unless the client has used another address.
+// showOriginalRule gives a translated packet the port and address back that its client has used, for the firewalls behind the gate.
+// It needs fewer tests than isTranslated, because the packet still has PostgreSQL's address and port. Like deliverRule, it always
+// writes the port, but the address only if the client has used another one.
 func (b BypassLayout) showOriginalRule(port uint16) []expr.Any {
 	address := destinationField(b.Server)
 	original := b.loadTracked(expr.CtKeyDSTIP, expr.CtKeyDSTIP6, ctOriginal)
@@ -227,6 +231,7 @@ func (b BypassLayout) showOriginalRule(port uint16) []expr.Any {
 		original, differs(b.Server.AsSlice()...), original, address.write())
 }
 
+// deliverRule undoes showOriginalRule behind the firewalls, so that the packet reaches PostgreSQL's socket.
 func (b BypassLayout) deliverRule(port uint16) []expr.Any {
 	address := destinationField(b.Server)
 	return rule(b.isTranslated(ctOriginal, port),
@@ -238,13 +243,14 @@ func (b BypassLayout) deliverRule(port uint16) []expr.Any {
 func (b BypassLayout) resetRules(port uint16) [][]expr.Any {
 	loadSequence := &expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: offsetSequence, Len: 4}
 	return [][]expr.Any{
-		// A refused connection is retried, and then reaches HAProxy.
+		// A reset with the sequence number 0 refuses a connection. It is dropped, so the client repeats its SYN and reaches HAProxy.
 		rule(b.isTranslated(ctReply, port), loadSequence, equals(0, 0, 0, 0), &expr.Verdict{Kind: expr.VerdictDrop}),
-		// Other resets pass a closed gate, as HAProxy's do. They carry no data.
+		// Other resets get the port that the client has used as their source, and so pass a closed gate. They carry no data.
 		rule(b.isTranslated(ctReply, port), loadOriginalPort(), writePort(offsetSource)),
 	}
 }
 
+// clientRules translate connections from the clients' networks to PostgreSQL, except those from members.
 func (b BypassLayout) clientRules(port uint16) (rules [][]expr.Any) {
 	for _, m := range b.Members {
 		rules = append(rules, rule(sourceField(m).in(netip.PrefixFrom(m, m.BitLen())), &expr.Verdict{Kind: expr.VerdictAccept}))

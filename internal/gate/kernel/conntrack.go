@@ -17,14 +17,17 @@ const (
 	ctTupleOriginal, ctTupleReply               = 1, 2
 	ctTupleIP, ctTupleProtocol                  = 1, 2
 	ctProtocol, ctSourcePort, ctDestinationPort = 1, 2, 3
+	ctSourceIPv4, ctDestinationIPv4             = 1, 2
+	ctSourceIPv6, ctDestinationIPv6             = 3, 4
 )
 
-// Untranslated returns a session with the addresses that its client sees. Even the client's port may differ from the socket's: a
-// client can use one port for two destinations, and the kernel changes it if both are translated to the same one.
+// Untranslated returns a session with the addresses that it had before the bypass translated it, which are those that its client
+// sees. Even the client's port may differ from the socket's: a client can use one port for two destinations, and the kernel
+// changes it if both are translated to the same one.
 func (k *Kernel) Untranslated(ctx context.Context, s Session) Session {
-	family, source, destination := byte(unix.AF_INET), uint16(1), uint16(2)
+	family, source, destination := byte(unix.AF_INET), uint16(ctSourceIPv4), uint16(ctDestinationIPv4)
 	if s.Local.Addr().Is6() {
-		family, source, destination = unix.AF_INET6, 3, 4
+		family, source, destination = unix.AF_INET6, ctSourceIPv6, ctDestinationIPv6
 	}
 	nested := func(kind uint16, parts ...netlink.Attribute) netlink.Attribute {
 		data, _ := netlink.MarshalAttributes(parts) // fails only for long data

@@ -23,8 +23,8 @@ type Session struct {
 	Retries int
 	// Probing is set while the peer's window is zero and only probes are sent.
 	Probing      bool
-	RTO          time.Duration // doubles with each retry
-	NextRetry    time.Duration
+	RTO          time.Duration // the retransmission timeout, which doubles with each retry
+	NextRetry    time.Duration // the time left until the next retry
 	SinceLastAck time.Duration
 	Unanswered   bool // this host has sent no data yet
 }
@@ -38,9 +38,11 @@ func (s Session) IsPeerDead(limit time.Duration) bool {
 	if s.Probing {
 		return s.Retries >= 3 // probes may be minutes apart by now
 	}
-	// Idle time before there was data to send does not count. An ACK that covers no new data does not reset Retries, so the last
-	// two retries must have had no reply at all.
-	return s.Retries >= 5 && s.retransmittingFor() >= limit && s.SinceLastAck >= s.RTO*3/2
+	// Idle time before there was data to send does not count.
+	hasRetriedLongEnough := s.Retries >= 5 && s.retransmittingFor() >= limit
+	// An ACK that covers no new data does not reset Retries, so the last two retries must have had no reply at all.
+	lastRetriesUnanswered := s.SinceLastAck >= s.RTO*3/2
+	return hasRetriedLongEnough && lastRetriesUnanswered
 }
 
 // retransmittingFor returns the sum of the past backoff intervals, each half of the next, and the elapsed part of the current interval.
@@ -128,16 +130,17 @@ func (k *Kernel) forEachInState(ctx context.Context, states uint32, ports []Port
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
 	var id [diagIDLen]byte
+	// The kernel can filter by one pair of ports. For several, one dump of all sockets is cheaper: each dump scans the whole table.
 	if len(ports) == 1 {
 		binary.BigEndian.PutUint16(id[:], ports[0].Local)
 		binary.BigEndian.PutUint16(id[2:], ports[0].Remote)
-	} // otherwise dump all at once: each dump scans the kernel's whole table
+	}
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
 		list := diagRequest(sockDiagByFamily, netlink.Request|netlink.Dump, family, states, id[:])
-		list.Data[2] = 1 << (diagInfo - 1)
+		list.Data[2] = 1 << (diagInfo - 1) // idiag_ext: ask for each socket's struct tcp_info
 		found, err := conn.Execute(list)
 		if err != nil {
 			return fmt.Errorf("list sockets: %w", err)
@@ -175,9 +178,9 @@ func decodeSession(data []byte) (s Session, err error) {
 		a, _ := netip.AddrFromSlice(data[diagMsgID+addr : diagMsgID+addr+length])
 		return netip.AddrPortFrom(a.Unmap(), binary.BigEndian.Uint16(data[diagMsgID+port:]))
 	}
-	s.Local, s.Remote = endpoint(0, 4), endpoint(2, 20)
+	s.Local, s.Remote = endpoint(0, 4), endpoint(2, 20) // offsets in struct inet_diag_sockid
 	s.UID = binary.NativeEndian.Uint32(data[diagUID:])
-	// The field has another meaning when no data is in flight.
+	// The retry count has another meaning under any other timer, when no data is in flight.
 	if timer := data[diagTimer]; timer == timerRetransmit || timer == timerProbe {
 		s.Retries, s.Probing = int(data[diagRetrans]), timer == timerProbe
 		s.NextRetry = time.Duration(binary.NativeEndian.Uint32(data[diagExpires:])) * time.Millisecond

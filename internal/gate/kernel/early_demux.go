@@ -26,11 +26,11 @@ const (
 	restorePortPriority nftables.ChainPriority = -hidePortPriority
 )
 
-// keepsEarlySocket reports whether a release of Linux may need the rules. An unknown release does.
+// keepsEarlySocket reports whether a release of Linux may keep the result of the early lookup. An unknown release may.
 func keepsEarlySocket(release string) bool {
 	var major, minor int
 	_, err := fmt.Sscanf(release, "%d.%d", &major, &minor)
-	return err != nil || major < 6 || major == 6 && minor < 12
+	return err != nil || major < 6 || (major == 6 && minor < 12)
 }
 
 func linuxRelease() string {
@@ -39,8 +39,8 @@ func linuxRelease() string {
 	return unix.ByteSliceToString(name.Release[:])
 }
 
-// addEarlyDemuxChains adds the rules to a table, if the kernel needs them. Both tables of the bypass have them, because a session
-// outlives either one.
+// addEarlyDemuxChains adds the rules to a table, if the kernel needs them. bypassTable and natHolderTable both have them,
+// because a session can outlive either table.
 func (k *Kernel) addEarlyDemuxChains(nft *nftables.Conn, table *nftables.Table, b BypassLayout) {
 	if !k.hidesPort {
 		return
@@ -53,13 +53,14 @@ func (k *Kernel) addEarlyDemuxChains(nft *nftables.Conn, table *nftables.Table, 
 	add("restore_port", nftables.ChainHookInput, restorePortPriority, b.restorePortRule(k.port))
 }
 
-// hidePortRule applies if the kernel has changed the connection's source port, or has yet to decide. Other sessions keep early demux,
-// which saves a route lookup for each packet.
+// hidePortRule replaces the destination port with hiddenPort before the early lookup. It applies if the kernel has changed the
+// connection's source port, or has yet to decide. Other sessions keep early demux, which saves a route lookup for each packet.
 func (b BypassLayout) hidePortRule(port uint16) []expr.Any {
 	mayClash := compareStatus(ctStatusConfirmed|ctStatusSNAT, expr.CmpOpNeq, ctStatusConfirmed)
 	return slices.Concat(mayClash, b.replacePort(port, port, hiddenPort))
 }
 
+// restorePortRule undoes hidePortRule after the early lookup.
 func (b BypassLayout) restorePortRule(port uint16) []expr.Any {
 	return b.replacePort(port, hiddenPort, port)
 }

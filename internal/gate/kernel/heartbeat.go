@@ -30,6 +30,7 @@ const (
 // It expires at all only in case the daemon has exited.
 const neededMargin = time.Second
 
+// heartbeatLayout returns the chains: a packet passes while the heartbeat lease is valid, and is otherwise dropped if one is required.
 func heartbeatLayout() []chain {
 	rulesFor := func(offset uint32) [][]expr.Any {
 		return [][]expr.Any{
@@ -100,8 +101,7 @@ func (n *nftConn) readHeartbeatState(port uint16) (s heartbeatState, diff string
 		return s, fmt.Sprintf("%d sets instead of 2", len(snap.sets)), nil
 	}
 	for _, set := range snap.sets {
-		if !slices.Contains([]string{setHeartbeat, setNeeded}, set.Name) || set.KeyType.Name != nftables.TypeInetService.Name ||
-			!set.HasTimeout || set.Timeout != 0 || set.Interval || set.IsMap {
+		if !slices.Contains([]string{setHeartbeat, setNeeded}, set.Name) || !isPortSet(set) {
 			return s, "set " + set.Name + " differs", nil
 		}
 		for _, e := range snap.elements[set.Name] {
@@ -150,6 +150,7 @@ func (k *Kernel) requireHeartbeat(l *nftConn, until gate.Instant) error {
 	return err
 }
 
+// disableHeartbeat deletes heartbeatTable, so that the gate depends on the write lease alone.
 func (k *Kernel) disableHeartbeat(l *nftConn) error {
 	if k.heartbeatDisabled {
 		return nil

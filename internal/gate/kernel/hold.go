@@ -22,10 +22,11 @@ const (
 	tcpSYN, tcpACK = 0x02, 0x10
 )
 
-// holdTable is separate from the gate's table, which is replaced on any deviation.
+// holdTable has the rule of [Kernel.HoldConnections]. It is separate from the gate's table, which is replaced on any deviation.
 var holdTable = &nftables.Table{Name: "pgha_hold", Family: nftables.TableFamilyINet}
 
-// addressHoldTable has the hold of the floating address, which begins earlier and ends later.
+// addressHoldTable has the rule of [Kernel.HoldAddress]. It is separate because the hold of the floating address begins earlier and
+// ends later than that of PostgreSQL's port.
 var addressHoldTable = &nftables.Table{Name: "pgha_hold_floating", Family: nftables.TableFamilyINet}
 
 // HoldConnections drops new connection attempts for d, so that clients retry and reach the next primary. Existing sessions
@@ -39,6 +40,7 @@ func (k *Kernel) HoldAddress(ctx context.Context, a netip.Addr, ports []PortFilt
 	return k.hold(ctx, addressHoldTable, isDestination(a), ports, d)
 }
 
+// hold replaces the table t with one that drops, for d, each SYN to the ports that also satisfies match.
 func (k *Kernel) hold(ctx context.Context, t *nftables.Table, match []expr.Any, ports []PortFilter, d time.Duration) error {
 	var elements []nftables.SetElement
 	for _, p := range ports {
@@ -84,7 +86,7 @@ func (k *Kernel) release(ctx context.Context, t *nftables.Table) error {
 // HasUnanswered reports whether a session on the local address and ports has not been sent any data yet.
 func (k *Kernel) HasUnanswered(ctx context.Context, local netip.Addr, ports []PortFilter) (found bool, err error) {
 	err = k.forEachMatching(ctx, ports, func(_ *netlink.Conn, s Session, _ byte, _ []byte) error {
-		found = found || s.Local.Addr() == local && s.Unanswered
+		found = found || (s.Local.Addr() == local && s.Unanswered)
 		return nil
 	})
 	return found, err

@@ -71,7 +71,7 @@ type Kernel struct {
 	netns int // file descriptor of a network namespace, 0 for the process's own
 	clock gate.Clock
 
-	hidesPort  bool   // the bypass needs the rules against early demux
+	hidesPort  bool   // this kernel needs the rules of early_demux.go for the bypass
 	beforeSend func() // tests stop here between computing and sending
 
 	mu                sync.Mutex     // one transaction at a time
@@ -216,7 +216,8 @@ func (k *Kernel) SetMoved(ctx context.Context, on bool) error {
 				return err
 			}
 		}
-		return k.verifyOrReplace(l, l.nft.Flush(), func(s State) bool { return s.Moved == on && (!on || isClosed(s)) }, &on)
+		isApplied := func(s State) bool { return s.Moved == on && (!on || isClosed(s)) }
+		return k.verifyOrReplace(l, l.nft.Flush(), isApplied, &on)
 	})
 	if err != nil {
 		return fmt.Errorf("set the gate's moved flag to %t: %w", on, err)
@@ -233,7 +234,8 @@ func (k *Kernel) Read(ctx context.Context) (State, error) {
 		}
 		c, diff, err := l.readHeartbeatState(k.port)
 		if err == nil && diff == "" && c.required {
-			s.HeartbeatRequired, s.HeartbeatRemaining, s.Open = true, c.remaining, s.Open && c.remaining > 0
+			s.HeartbeatRequired, s.HeartbeatRemaining = true, c.remaining
+			s.Open = s.Open && c.remaining > 0
 		}
 		return err
 	})

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The pooled bypass leads clients to the pooler, and the pooler to PostgreSQL. Each step applies to new connections while its port is in
-// the set "pooled". docs/architecture.md explains the rules.
+// The pooled bypass skips HAProxy twice: it leads clients to the pooler, and the pooler to PostgreSQL.
+// Each step applies to new connections while its port is in the set "pooled". docs/architecture.md explains the rules.
 
 const (
 	setPooled           = "pooled"
@@ -61,7 +61,8 @@ func (b BypassLayout) trackOwnRules(port uint16) (rules [][]expr.Any) {
 	return rules
 }
 
-// poolerRouteRule spares the other users of the route, whose sessions may outlive the pooler and these rules.
+// poolerRouteRule translates the pooler's new connections from HAProxy's listener to PostgreSQL. It leaves those of other processes
+// alone, because their sessions may outlive the pooler and these rules.
 func (b BypassLayout) poolerRouteRule(port uint16) []expr.Any {
 	p := b.Pooler
 	isNew := slices.Concat(isDestination(p.Route.Addr()), isPort(offsetDest, p.Route.Port()), isSYN(), inSet(offsetDest, setPooled))
@@ -83,6 +84,7 @@ func (b BypassLayout) lateAttemptRule(port uint16) []expr.Any {
 		&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: icmpPortUnreachable})
 }
 
+// isSender matches the packets that the pooler sends.
 func (p PoolerLayout) isSender() []expr.Any {
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeySKUID, Register: 1}, equals(binaryutil.NativeEndian.PutUint32(p.UID)...)}
 }

@@ -158,7 +158,7 @@ func verifyChains(snap snapshot, want []chain) (wall int64, diff string) {
 		}
 		for j, exprs := range rules {
 			ok := sameRule(exprs, w.rules[j])
-			if w.name == chainGuard {
+			if w.name == chainGuard { // its rule may have any deadline
 				wall, ok = guardTime(exprs)
 			}
 			if !ok {
@@ -169,6 +169,7 @@ func verifyChains(snap snapshot, want []chain) (wall int64, diff string) {
 	return wall, ""
 }
 
+// hasExpectedHook reports whether c is attached to the hook as addChains attaches it, or to none if want is nil.
 func hasExpectedHook(c *nftables.Chain, want *nftables.ChainHook) bool {
 	if want == nil {
 		return c.Hooknum == nil
@@ -183,6 +184,14 @@ func sameRule(have, want []expr.Any) bool {
 	return slices.EqualFunc(have, want, func(a, b expr.Any) bool { return reflect.DeepEqual(a, b) })
 }
 
+// isPortSet reports whether s is a plain set of single ports, in which each element may have its own timeout.
+func isPortSet(s *nftables.Set) bool {
+	holdsSinglePorts := s.KeyType.Name == nftables.TypeInetService.Name && !s.Interval && !s.IsMap
+	hasTimeoutPerElement := s.HasTimeout && s.Timeout == 0 // Timeout would be a default for all elements
+	return holdsSinglePorts && hasTimeoutPerElement
+}
+
+// verifySets returns the first deviation of the gate's sets, or "".
 func verifySets(snap snapshot, port uint16) (diff string) {
 	if len(snap.sets) != len(setNames) {
 		return fmt.Sprintf("%d sets instead of %d", len(snap.sets), len(setNames))
@@ -192,7 +201,7 @@ func verifySets(snap snapshot, port uint16) (diff string) {
 		if i < 0 {
 			return fmt.Sprintf("set %s is missing", name)
 		}
-		if s := snap.sets[i]; s.KeyType.Name != nftables.TypeInetService.Name || !s.HasTimeout || s.Timeout != 0 || s.Interval || s.IsMap {
+		if !isPortSet(snap.sets[i]) {
 			return fmt.Sprintf("set %s has a different type", name)
 		}
 		for _, e := range snap.elements[name] {

@@ -79,6 +79,7 @@ func layout(port uint16) []chain {
 	}
 }
 
+// rule joins the expressions that match a packet with those that act on it.
 func rule(match []expr.Any, then ...expr.Any) []expr.Any { return append(match, then...) }
 
 func isTCP() []expr.Any {

@@ -50,7 +50,7 @@ func addressElements(addresses []netip.Addr, family netip.Addr) (elements []nfta
 func untrackRules() (rules [][]expr.Any) {
 	reply := append(inSet(offsetSource, setUntracked), hasFlag(tcpACK)...)
 	udp := inSet(offsetDest, setUntracked)
-	udp[1] = equals(unix.IPPROTO_UDP)
+	udp[1] = equals(unix.IPPROTO_UDP) // replaces the comparison with TCP; both headers have the port at the same offset
 	for _, match := range [][]expr.Any{inSet(offsetDest, setUntracked), reply, udp} {
 		rules = append(rules, rule(match, &expr.Notrack{}, &expr.Verdict{Kind: expr.VerdictAccept}))
 	}

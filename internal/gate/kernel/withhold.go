@@ -34,7 +34,7 @@ var withholdTable = &nftables.Table{Name: "pgha_withhold", Family: nftables.Tabl
 func (k *Kernel) Withhold(ctx context.Context, clients []netip.AddrPort, minLength uint32) error {
 	families := map[addressField][]nftables.SetElement{}
 	for _, c := range clients {
-		key := append(binary.BigEndian.AppendUint16(c.Addr().AsSlice(), c.Port()), 0, 0) // each part fills whole registers
+		key := append(binary.BigEndian.AppendUint16(c.Addr().AsSlice(), c.Port()), 0, 0) // nftables pads each part of a key to 4 bytes
 		families[destinationField(c.Addr())] = append(families[destinationField(c.Addr())], nftables.SetElement{Key: key})
 	}
 	err := k.transaction(ctx, func(l *nftConn) error {
@@ -61,7 +61,7 @@ func (k *Kernel) Withhold(ctx context.Context, clients []netip.AddrPort, minLeng
 					return err
 				}
 			}
-			afterAddress := unix.NFT_REG32_00 + field.length/4
+			afterAddress := unix.NFT_REG32_00 + field.length/4 // the register behind the address, for the key's second part
 			match := slices.Concat(isPort(offsetSource, k.port), field.load(), []expr.Any{
 				&expr.Payload{DestRegister: afterAddress, Base: expr.PayloadBaseTransportHeader, Offset: offsetDest, Len: 2},
 				&expr.Lookup{SourceRegister: 1, SetName: set.Name},
