@@ -254,7 +254,7 @@ var systemChecks = []Check{
 func decideVersions(o *Observation) verdict {
 	var vs []verdict
 	for _, program := range []string{api.PartPostgres, api.PartPatroni, api.PartHAProxy, backupComponent} {
-		if m := o.Status.Major; program == api.PartPostgres && m != nil && !m.Done {
+		if program == api.PartPostgres && o.Status.Major.Underway() {
 			continue // versions differ during a major upgrade, which status reports
 		}
 		nodesByVersion := map[string][]string{}

@@ -175,6 +175,14 @@ func (b boundary) has(pinned string) bool {
 	return false
 }
 
+// owner returns the package under which the names in a directory are pinned. A name may move between the parts of a package.
+func owner(dir string) string {
+	if parts[path.Dir(dir)] != nil {
+		return path.Base(path.Dir(dir))
+	}
+	return path.Base(dir)
+}
+
 func TestBoundaryNamesAreStable(t *testing.T) {
 	found := boundary{}
 	for _, f := range moduleFiles(t) {
@@ -182,7 +190,7 @@ func TestBoundaryNamesAreStable(t *testing.T) {
 			continue
 		}
 		for n := range ast.Preorder(f.ast) {
-			found.addNode(path.Base(f.dir()), n)
+			found.addNode(owner(f.dir()), n)
 		}
 		if publicPackage.MatchString(f.dir()) {
 			found.addExported(f.dir(), f.ast)

@@ -23,8 +23,7 @@ var layers = []layer{
 	{dirs: []string{"internal/setup"}},
 	{dirs: []string{"internal/daemon"}, shared: []string{"internal/daemon/gatekeeper"}},
 	{dirs: []string{"internal/ops"}, shared: []string{
-		"internal/ops", "internal/ops/switchover", "internal/ops/restart", "internal/ops/restore/check", "internal/ops/restore/external",
-		"internal/ops/integrity", "internal/ops/restore/locate",
+		"internal/ops", "internal/ops/switchover", "internal/ops/restart", "internal/ops/integrity",
 	}},
 	{
 		dirs: []string{"internal/node"},
@@ -41,6 +40,27 @@ var layers = []layer{
 		shared: []string{"internal/gate", "supervisor/confine", "internal/host/firewall", "internal/pg/truncated"},
 	},
 	{dirs: []string{"internal/base", "assets", "docs"}, shared: []string{"*"}},
+}
+
+// parts lists the subpackages of the packages that are divided by job, lowest first. A part imports only earlier parts. Within its
+// layer, only its own package and the later parts import it.
+var parts = map[string][]string{
+	"internal/ops/backup": {
+		"dates", "settings", "archiving", "repository", "channel", "localrepo", "inventory", "deletion", "diskguard", "recoverybundle",
+		"otherwriter", "take", "scheduler", "enable",
+	},
+	"internal/ops/restore": {
+		"external", "locate", "message", "target", "datadirs", "selection", "heartbeat", "archivewal", "points", "engine", "worker",
+		"planner", "sidecopy", "partial", "dropsearch", "check", "rescue", "inplace", "freshhost",
+	},
+}
+
+// mayImportPart reports whether a package may import a part in its own layer.
+func mayImportPart(from, to string) bool {
+	whole := path.Dir(to)
+	rank := slices.Index(parts[whole], path.Base(to))
+	isLaterPart := path.Dir(from) == whole && slices.Index(parts[whole], path.Base(from)) > rank
+	return rank >= 0 && (from == whole || isLaterPart)
 }
 
 // restricted lists the directories that only some packages may import, besides tests.
@@ -76,6 +96,9 @@ func mayImport(from, to string) bool {
 	}
 	if fromLayer < 0 || fromDir != toDir {
 		return fromLayer >= 0 && fromLayer < toLayer
+	}
+	if parts[path.Dir(to)] != nil {
+		return mayImportPart(from, to)
 	}
 	shared := layers[toLayer].shared
 	if slices.Contains(shared, "*") || from == "internal/daemon" { // the daemon assembles its components
@@ -141,6 +164,12 @@ func TestMayImport(t *testing.T) {
 		{"internal/ops/member", "internal/ops/switchover", true},
 		{"internal/ops/member", "internal/ops/database", false},
 		{"internal/ops", "internal/ops/switchover", false},
+		{"internal/ops/restore", "internal/ops/restore/inplace", true},
+		{"internal/ops/restore/inplace", "internal/ops/restore/engine", true},
+		{"internal/ops/restore/engine", "internal/ops/restore/inplace", false},
+		{"internal/ops/restore/engine", "internal/ops/restore", false},
+		{"internal/ops/restore", "internal/ops/restore/unlisted", false},
+		{"internal/ops/backup", "internal/ops/restore/engine", false},
 		{"internal/ops/recovery", "embedded", true},
 		{"internal/node", "embedded", false},
 		{"internal/node", "internal/ops", false},
