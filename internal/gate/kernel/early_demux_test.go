@@ -36,8 +36,8 @@ func (h *host) connectFromPort(source int, to netip.AddrPort) *session {
 	return s
 }
 
-// TestSharedSourcePort connects from one port to two bypassed ports and to PostgreSQL's own. tests/checks/kernels runs it on a kernel that needs
-// hidePortRule.
+// TestSharedSourcePort connects from one port to two bypassed ports and to PostgreSQL's own. tests/checks/kernels runs it on a
+// kernel that needs hidePortRule.
 func TestSharedSourcePort(t *testing.T) {
 	for _, network := range []string{"10.9.0.1/24", "fd00:9::1/64"} {
 		prefix := netip.MustParsePrefix(network)

@@ -78,7 +78,9 @@ func TestDecideMove(t *testing.T) {
 		{"the last primary, with a successor", true, func(o *o) {
 			o.allowLoss, o.commits = false, gate.Commits{Last: "r1", Standbys: []string{"n1"}}
 		}, "If a node of site main has taken over since"},
-		{"the first site is behind", true, func(o *o) { o.signsOfLife, o.hasNewestData = []string{"n1 answers"}, true }, "systemctl stop pgha"},
+		{"the first site is behind", true, func(o *o) {
+			o.signsOfLife, o.hasNewestData = []string{"n1 answers"}, true
+		}, "systemctl stop pgha"},
 		{"unfinished rewind", false, func(o *o) { o.reports["r1"], o.databaseProblem = api.Report{}, "cannot start" }, "ends without help"},
 		{"a member runs the release", true, func(o *o) { o.world.Members[2].Version = "v0.2.0-1855-g6448e0e6" }, "pgha recover quorum"},
 		{"neighbour has more WAL", true, func(o *o) { report(o, "r2", func(r *api.Report) { r.Postgres.LSN++ }) }, "run the command there"},
