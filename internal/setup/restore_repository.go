@@ -158,19 +158,19 @@ func (r *restoreRun) describeBackup(ctx context.Context) []string {
 		size += fmt.Sprintf("; restoring %s took %s in the last restore check",
 			config.FormatBytes(uint64(last.Size)), last.Duration.Round(time.Second))
 	}
-	target := "the cluster is restored as of " + r.target.To
+	restored := " is restored as of " + r.target.To
 	if r.target.To == "latest" {
-		target = "the cluster is restored with all archived WAL, last archived at " + at(r.target.LastArchived())
+		restored = " is restored with all archived WAL, last archived at " + at(r.target.LastArchived())
 	}
 	found := fmt.Sprintf("found cluster %q (%s) of %s", r.saved.Identity.Name, r.saved.Identity.ID, strings.Join(nodes, ", "))
 	if r.Clone {
 		return []string{
-			found, size, strings.Replace(target, "the cluster", fmt.Sprintf("the copy %q", r.CloneName), 1),
+			found, size, fmt.Sprintf("the copy %q", r.CloneName) + restored,
 			"the copy has its own CA and backups, and the original's users and passwords; its subscriptions and scheduled jobs are off",
 		}
 	}
 	return []string{
-		found, size, target,
+		found, size, "the cluster" + restored,
 		"settings, CA and passwords are restored as of " + at(r.saved.Info.At),
 		"note: make sure that the lost hosts do not start again: until they check the backup repository, " +
 			"they would run as a second cluster (split-brain)",

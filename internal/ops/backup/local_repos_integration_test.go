@@ -22,6 +22,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/diskuse"
 	"pgha/internal/base/host"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -153,7 +154,7 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	must.Succeed(t, b.local.Reconcile(t.Context(), v, 0))
 	must.Succeed(t, b.Reconcile(t.Context()))
 	sql("CREATE TABLE orders AS SELECT 1 AS id")
-	missed, err := pgbackrest.ParseSegment(sql("SELECT pg_walfile_name(pg_switch_wal())"))
+	missed, err := wal.ParseSegment(sql("SELECT pg_walfile_name(pg_switch_wal())"))
 	must.Succeed(t, err)
 	for deadline := time.Now().Add(2 * time.Minute); archiveOf(1).Segments[missed].IsZero(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -170,7 +171,7 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	b.repos.TrackRoom(v, diskuse.Space{Free: backuptest.GB, Total: 10 * backuptest.GB}, true)
 	must.Succeed(t, b.Reconcile(t.Context()))
 	sql("INSERT INTO orders VALUES (2)")
-	bypassed, err := pgbackrest.ParseSegment(sql("SELECT pg_walfile_name(pg_switch_wal())"))
+	bypassed, err := wal.ParseSegment(sql("SELECT pg_walfile_name(pg_switch_wal())"))
 	must.Succeed(t, err)
 	must.Succeed(t, b.repos.Runner(b.n.Paths.BackupConf()).Check(t.Context()))
 	if !archiveOf(1).Segments[bypassed].IsZero() || archiveOf(2).Segments[bypassed].IsZero() || len(mustInfo(t, b).Backups) != 1 {

@@ -4,32 +4,26 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/wal"
 	"pgha/internal/ops/backup/dates"
-	"pgha/internal/pg/pgbackrest"
 )
-
-var walFileRE = regexp.MustCompile(`^[0-9A-F]{24}$`)
-
-// WALSortKey orders WAL files by position, then by timeline: a timeline starts in the segment in which it forks from its parent.
-func WALSortKey(name string) string { return name[8:] + name[:8] }
 
 // SegmentSize returns a data directory's WAL segment size, which is an initdb option.
 func SegmentSize(dataDir string) uint64 {
 	entries, err := os.ReadDir(filepath.Join(dataDir, "pg_wal"))
 	if err != nil {
-		return pgbackrest.DefaultSegmentSize
+		return wal.DefaultSegmentSize
 	}
 	for _, e := range entries {
-		if st, err := e.Info(); err == nil && walFileRE.MatchString(e.Name()) && st.Size() > 0 {
+		if st, err := e.Info(); err == nil && wal.IsSegmentName(e.Name()) && st.Size() > 0 {
 			return uint64(st.Size())
 		}
 	}
-	return pgbackrest.DefaultSegmentSize
+	return wal.DefaultSegmentSize
 }
 
 // Backlog returns a primary's archiving progress. It reads archive_status, and so needs neither a connection nor the repository.
@@ -39,22 +33,23 @@ func Backlog(dataDir string) (*api.ArchiveReport, error) {
 		return nil, fmt.Errorf("list unarchived WAL: %w", err)
 	}
 	var out api.ArchiveReport
+	var last wal.Segment // the zero value precedes all others
 	for _, e := range entries {
-		name, done := strings.CutSuffix(e.Name(), ".done")
-		if done {
-			if walFileRE.MatchString(name) && (out.Last == "" || WALSortKey(name) > WALSortKey(out.Last)) {
-				out.Last = name
+		if name, isArchived := strings.CutSuffix(e.Name(), ".done"); isArchived {
+			if segment, err := wal.ParseSegment(name); err == nil && segment.Compare(last) >= 0 {
+				last, out.Last = segment, name
 			}
 			continue
 		}
-		if !strings.HasSuffix(name, ".ready") {
+		if !strings.HasSuffix(e.Name(), ".ready") {
 			continue
 		}
 		st, err := e.Info()
 		if err != nil {
 			continue // it has just been archived
 		}
-		if out.Waiting++; out.Since.IsZero() || st.ModTime().Before(out.Since) {
+		out.Waiting++
+		if out.Since.IsZero() || st.ModTime().Before(out.Since) {
 			out.Since = dates.Earliest(st.ModTime(), time.Now()).UTC()
 		}
 	}

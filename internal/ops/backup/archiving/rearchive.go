@@ -10,16 +10,16 @@ import (
 	"time"
 
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/pgdata"
+	"pgha/internal/base/wal"
 )
 
 // Rearchive marks the WAL that the former primary has not archived as ready in a replica's data directory, and returns the file
 // names. It must run before the promotion, because a later checkpoint may delete the files. For last, see [decideUnarchived]. It
 // is idempotent.
 func Rearchive(dataDir, last string) ([]string, error) {
-	wal := filepath.Join(dataDir, "pg_wal")
-	status := filepath.Join(wal, "archive_status")
-	present, err := ListTrimSuffix(wal, "")
+	walDir := filepath.Join(dataDir, "pg_wal")
+	status := filepath.Join(walDir, "archive_status")
+	present, err := ListTrimSuffix(walDir, "")
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +32,7 @@ func Rearchive(dataDir, last string) ([]string, error) {
 		return nil, fmt.Errorf("list unarchived WAL: %w", err)
 	}
 	defer func() { _ = dir.Close() }()
-	files := slices.DeleteFunc(decideUnarchived(marked, present, last), func(name string) bool { return isPlaceholder(wal, name) })
+	files := slices.DeleteFunc(decideUnarchived(marked, present, last), func(name string) bool { return isPlaceholder(walDir, name) })
 	for _, name := range files {
 		now := time.Now()
 		// The backlog's age is read from the modification time.
@@ -47,12 +47,12 @@ func Rearchive(dataDir, last string) ([]string, error) {
 }
 
 // isPlaceholder recognizes the history file of a skipped timeline. The repository may hold a real one with that name.
-func isPlaceholder(wal, name string) bool {
-	if !strings.HasSuffix(name, ".history") {
+func isPlaceholder(walDir, name string) bool {
+	if !strings.HasSuffix(name, wal.HistorySuffix) {
 		return false
 	}
-	text, err := fsx.ReadFile(filepath.Join(wal, name))
-	return err == nil && (len(text) == 0 || string(text) == pgdata.TimelinePlaceholder)
+	text, err := fsx.ReadFile(filepath.Join(walDir, name))
+	return err == nil && (len(text) == 0 || string(text) == wal.HistoryPlaceholder)
 }
 
 // ListTrimSuffix returns the file names in dir that end with suffix, without the suffix.
@@ -74,31 +74,36 @@ func ListTrimSuffix(dir, suffix string) ([]string, error) {
 const maxUnarchived = 128
 
 // decideUnarchived returns the files in a replica's pg_wal that it must archive after promotion. PostgreSQL marks received WAL as
-// archived, although the primary may be lost before archiving it. last is the newest file known to be archived, or "". Archiving
-// a file twice is harmless.
+// archived, although the primary may be lost before archiving it. marked are the files with that mark, and present all files in pg_wal.
+// last is the newest file known to be archived, or "". Archiving a file twice is harmless.
 func decideUnarchived(marked, present []string, last string) []string {
-	var wal, histories []string
 	exists := make(map[string]bool, len(present)) // there may be tens of thousands, and a promotion waits
 	for _, name := range present {
 		exists[name] = true
 	}
+	var segments []wal.Segment
+	var files []string
 	for _, name := range marked {
-		switch {
-		case !exists[name]:
-		case walFileRE.MatchString(name):
-			wal = append(wal, name)
-		case strings.HasSuffix(name, ".history"): // small, and restores need it
-			histories = append(histories, name)
+		if !exists[name] {
+			continue
+		}
+		if segment, err := wal.ParseSegment(name); err == nil {
+			segments = append(segments, segment)
+		} else if strings.HasSuffix(name, wal.HistorySuffix) { // always archived: it is small, and restores need it
+			files = append(files, name)
 		}
 	}
-	slices.SortFunc(wal, func(a, b string) int { return strings.Compare(WALSortKey(a), WALSortKey(b)) })
+	slices.Sort(files)
+	slices.SortFunc(segments, wal.Segment.Compare)
 	// A companion file such as NAME.backup is archived after its WAL segment.
 	last, _, _ = strings.Cut(last, ".")
-	if walFileRE.MatchString(last) {
-		wal = slices.DeleteFunc(wal, func(name string) bool { return WALSortKey(name) <= WALSortKey(last) })
+	if archived, err := wal.ParseSegment(last); err == nil {
+		segments = slices.DeleteFunc(segments, func(s wal.Segment) bool { return s.Compare(archived) <= 0 })
 	} else {
-		wal = wal[max(0, len(wal)-maxUnarchived):]
+		segments = segments[max(0, len(segments)-maxUnarchived):]
 	}
-	slices.Sort(histories)
-	return append(histories, wal...)
+	for _, segment := range segments {
+		files = append(files, segment.String())
+	}
+	return files
 }

@@ -10,12 +10,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"pgha/internal/base/pgdata"
-	"pgha/internal/pg/pgbackrest"
+	"pgha/internal/base/wal"
 )
 
 func walName(timeline, number uint32) string {
-	return pgbackrest.Segment{Timeline: timeline, File: number}.String()
+	return wal.Segment{Timeline: timeline, File: number}.String()
 }
 
 func TestDecideUnarchived(t *testing.T) {
@@ -79,10 +78,10 @@ func TestRearchive(t *testing.T) {
 
 func TestRearchiveSkipsPlaceholders(t *testing.T) {
 	dir := t.TempDir()
-	wal, status := dir+"/pg_wal/", dir+"/pg_wal/archive_status/"
+	walDir, status := dir+"/pg_wal/", dir+"/pg_wal/archive_status/"
 	err := os.MkdirAll(status, 0o700)
-	for name, text := range map[string]string{"00000002.history": pgdata.TimelinePlaceholder, "00000003.history": "1\t0/1\n"} {
-		err = errors.Join(err, os.WriteFile(wal+name, []byte(text), 0o600), os.WriteFile(status+name+".done", nil, 0o600))
+	for name, text := range map[string]string{"00000002.history": wal.HistoryPlaceholder, "00000003.history": "1\t0/1\n"} {
+		err = errors.Join(err, os.WriteFile(walDir+name, []byte(text), 0o600), os.WriteFile(status+name+".done", nil, 0o600))
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -95,7 +95,7 @@ func (a *Archiver) isLeaderArchiveStalled() bool {
 // killSlowPushes kills archive-push processes that exceed timeout. firstSeen is keyed by PID. Restores and major upgrades are
 // exempt, because no successor would archive their WAL.
 func (a *Archiver) killSlowPushes(firstSeen map[int]time.Time, now time.Time, timeout time.Duration) {
-	if w := a.n.World(); w.Restoring != nil || w.Major != nil && !w.Major.Done {
+	if a.n.World().RestoreOrUpgradeUnderway() {
 		return
 	}
 	files, err := filepath.Glob("/proc/[0-9]*/cmdline")

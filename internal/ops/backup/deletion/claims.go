@@ -79,11 +79,10 @@ func decidePresumed(name string, last []api.Claim, silentFor time.Duration, isLo
 // storedReaders returns the claim of an unfinished in-place restore, which outlasts its daemon. It needs all backups, because it may
 // be resumed with another target.
 func storedReaders(w node.World) []reader {
-	r := w.Restoring
-	if r == nil || r.Serves && !w.RestoredAt.Before(r.Since) { // the restored data serves already
+	if !w.RestoreNeedsBackups() {
 		return nil
 	}
-	return []reader{{Claim: api.Claim{Node: r.Node, What: r.What, Reads: true}}}
+	return []reader{{Claim: api.Claim{Node: w.Restoring.Node, What: w.Restoring.What, Reads: true}}}
 }
 
 // localDirs returns the directory of this node's repository, if backups go there.

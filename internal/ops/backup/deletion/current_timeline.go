@@ -32,7 +32,7 @@ func (del *Deleter) findLineage(
 		}
 	}
 	w := del.n.World()
-	if w.Restoring != nil { // neither Patroni nor the repository may know the new timeline yet
+	if w.RestoreUnfinished() { // neither Patroni nor the repository may know the new timeline yet
 		l.timeline = unknownTimeline
 		return l
 	}

@@ -5,12 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	"pgha/internal/base/wal"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/backuptest"
 )
 
 func historyOf(timeline, parent uint32, lsn uint64) pgbackrest.Archive {
-	return pgbackrest.Archive{Forks: map[uint32]pgbackrest.Fork{timeline: {Parent: parent, LSN: lsn}}}
+	return pgbackrest.Archive{Forks: map[uint32]wal.Fork{timeline: {Parent: parent, LSN: lsn}}}
 }
 
 func TestDecideNeeded(t *testing.T) {

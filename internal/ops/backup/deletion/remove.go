@@ -134,7 +134,7 @@ func (del *Deleter) removeBackups(
 	case d.early:
 		from := repository.ToAPIBackup(remaining[0]).RestorableFrom()
 		del.narrowWindow(ctx, from)
-		del.n.EmergencyEvent(api.EventFault, "the disk is nearly full, so backups were deleted before they expired (%s); "+
+		del.n.DiskEmergency(api.EventFault, "the disk is nearly full, so backups were deleted before they expired (%s); "+
 			"this repository now restores times from %s", labels, api.TargetTime(from))
 	default:
 		del.n.Event(api.EventOperation, del.n.Config.Name, api.ActorPgha, "expired backups were deleted (%s)", labels)

@@ -91,7 +91,7 @@ func hasRoomToResume(f deletion.Facts) bool {
 }
 
 // observeDisks measures the disks of this node's repository and, on the primary, of its WAL.
-func (g *Guard) observeDisks(w *watch, v settings.Stored, isPrimary bool) (f deletion.Facts) {
+func (g *Guard) observeDisks(w *watch, v settings.Stored, admitsWriters bool) (f deletion.Facts) {
 	self, dataDir := g.n.Config.Name, g.n.Config.Postgres.DataDir
 	// The claims come first: work that ends after the measurement must not leave its files in it without a claim.
 	f.RepoScratch, f.WalScratch = g.deleter.ScratchOnRepoDisk(), g.n.ScratchOn(filepath.Join(dataDir, "pg_wal"))
@@ -99,10 +99,10 @@ func (g *Guard) observeDisks(w *watch, v settings.Stored, isPrimary bool) (f del
 		if v.RepoNumber(self) > 0 {
 			f.RepoDisk.Space = diskuse.MeasureLasting(repository.LocalDir(g.n), dataDir)
 		}
-		g.repos.TrackRoom(v, f.RepoDisk.Space, isPrimary)
-		f.LastRepo = isPrimary && !g.repos.LacksRoom(v, self)
+		g.repos.TrackRoom(v, f.RepoDisk.Space, admitsWriters)
+		f.LastRepo = admitsWriters && !g.repos.LacksRoom(v, self)
 	}
-	if isPrimary {
+	if admitsWriters {
 		f.WalDisk.Space = diskuse.MeasureLasting(filepath.Join(dataDir, "pg_wal"), dataDir)
 		if r, err := archiving.Backlog(dataDir); err == nil {
 			f.Backlog = uint64(r.Waiting) * archiving.SegmentSize(dataDir)

@@ -34,7 +34,7 @@ func (g *Guard) pauseArchiving(ctx context.Context, v settings.Stored, rev int64
 		}
 		g.settings.TryPublishStatus(ctx, status)
 	}
-	g.n.EmergencyEvent(api.EventFault, "%s, so WAL is discarded instead of archived: "+
+	g.n.DiskEmergency(api.EventFault, "%s, so WAL is discarded instead of archived: "+
 		"later times cannot be restored until the next full backup, which starts when %s", cause, end)
 }
 

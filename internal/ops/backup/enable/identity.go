@@ -2,8 +2,9 @@ package enable
 
 import (
 	"context"
-	"strings"
+	"errors"
 
+	"pgha/internal/base/reasons"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops/backup/settings"
@@ -30,7 +31,7 @@ func checkIdentitySupport(ctx context.Context, n *node.Node, before, next settin
 func decideIdentitySupport(m cluster.Member, result error, inUse bool) error {
 	switch {
 	case result == nil:
-	case strings.Contains(result.Error(), "does not know the task"):
+	case errors.Is(result, reasons.UnknownTask):
 		return cluster.Errorf(cluster.CodeConflict, "%s runs an older pgha that cannot use a managed identity: run pgha upgrade first", m.Name)
 	case !inUse && m.Role == cluster.RoleData:
 		return cluster.Errorf(cluster.CodeConflict, "%s does not answer, so its managed identity cannot be tested: "+

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/reasons"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/backup/settings"
 	"pgha/internal/pg/pgbackrest"
@@ -39,7 +40,7 @@ func TestIdentityRequest(t *testing.T) {
 }
 
 func TestDecideIdentitySupport(t *testing.T) {
-	older, down := errors.New("n2 does not know the task"), errors.New("connection refused")
+	older, down := reasons.UnknownTask.Attach(errors.New("n2 does not know the task")), errors.New("connection refused")
 	for _, tc := range []struct {
 		role   cluster.NodeRole
 		result error

@@ -13,7 +13,7 @@ func (e *Enabler) PlanDisable(_ context.Context, n *node.Node, _ node.None) (api
 	if !v.On {
 		return api.Plan{Title: "Turn backups off"}, nil
 	}
-	if err := decideChangeAllowed(n.World().Restoring); err != nil {
+	if err := decideChangeAllowed(n.World()); err != nil {
 		return api.Plan{}, err
 	}
 	return api.Plan{
@@ -41,7 +41,7 @@ func (e *Enabler) Disable(ctx context.Context, n *node.Node, r *ops.Run, _ node.
 		r.Report("no backups will start automatically: turn them on with pgha backup on")
 		return none, e.settings.PublishStatus(ctx, api.Backups{})
 	}
-	if err := decideChangeAllowed(n.World().Restoring); err != nil {
+	if err := decideChangeAllowed(n.World()); err != nil {
 		return none, err
 	}
 	v.On = false

@@ -31,13 +31,12 @@ type change struct {
 
 // decideChangeAllowed refuses a change of the backup settings while a restore overwrites the database. The restore needs the
 // repository to resume or roll back.
-func decideChangeAllowed(r *api.Restoring) error {
-	if r == nil || r.Serves {
+func decideChangeAllowed(w node.World) error {
+	if !w.RestoreHoldsClients() {
 		return nil
 	}
 	return cluster.Errorf(cluster.CodeConflict, "%s has not finished and needs the current backup settings: finish it with %s first, "+
-		"then repeat",
-		r.What, r.GoOn)
+		"then repeat", w.Restoring.What, w.Restoring.GoOn)
 }
 
 func (e *Enabler) preflight(ctx context.Context, n *node.Node, req api.BackupOnRequest) (out change, err error) {
@@ -61,7 +60,7 @@ func (e *Enabler) preflight(ctx context.Context, n *node.Node, req api.BackupOnR
 	}
 	// A restore that stopped on a rejected key needs a new key.
 	keyOnly := isKeyChangeOnly(before, out.next)
-	refusal := decideChangeAllowed(n.World().Restoring)
+	refusal := decideChangeAllowed(n.World())
 	if refusal != nil && !keyOnly {
 		return out, refusal
 	}

@@ -6,11 +6,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/reasons"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -71,7 +71,7 @@ func probeFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o change, 
 		case err == nil:
 		case ctx.Err() != nil:
 			return err
-		case strings.Contains(err.Error(), "does not know the task"):
+		case errors.Is(err, reasons.UnknownTask):
 			r.Report("%s runs an older pgha and skips this test", m.Name)
 		default:
 			return cluster.Errorf(cluster.CodeConflict, "%s failed the test on %s, so the backup settings are unchanged: %s",

@@ -1,7 +1,6 @@
 package localrepo
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +11,7 @@ import (
 	"pgha/internal/base/age"
 	"pgha/internal/base/diskuse"
 	"pgha/internal/base/fsx"
-	"pgha/internal/ops/backup/archiving"
+	"pgha/internal/base/wal"
 	"pgha/internal/ops/backup/dates"
 	"pgha/internal/ops/backup/settings"
 	"pgha/internal/pg/pgbackrest"
@@ -51,23 +50,27 @@ func (m *Maintainer) reinstateRepo(ctx context.Context, v settings.Stored, name 
 	return nil
 }
 
-// decideMissingWAL returns the files that src has and dst lacks, oldest first. WAL before dst's oldest backup is useless there
-// and omitted.
+// decideMissingWAL returns the files that src has and dst lacks: the history files, and then the segments, oldest first. backups are
+// those of dst. WAL before the oldest of them is useless there and omitted.
 func decideMissingWAL(src, dst pgbackrest.Archive, backups []pgbackrest.Backup) []string {
 	if len(backups) == 0 {
 		return nil
 	}
-	var out []string
-	for s := range src.Segments {
-		if _, ok := dst.Segments[s]; !ok && archiving.WALSortKey(s.String()) >= archiving.WALSortKey(backups[0].From.String()) {
-			out = append(out, s.String())
+	var segments []wal.Segment
+	for segment := range src.Segments {
+		if _, isStored := dst.Segments[segment]; !isStored && segment.Compare(backups[0].From) >= 0 {
+			segments = append(segments, segment)
 		}
 	}
-	slices.SortFunc(out, func(a, b string) int { return cmp.Compare(archiving.WALSortKey(a), archiving.WALSortKey(b)) })
+	slices.SortFunc(segments, wal.Segment.Compare)
+	var out []string
 	for timeline := range src.Forks {
-		if _, ok := dst.Forks[timeline]; !ok {
-			out = append([]string{fmt.Sprintf("%08X.history", timeline)}, out...)
+		if _, isStored := dst.Forks[timeline]; !isStored {
+			out = append(out, wal.HistoryName(timeline))
 		}
+	}
+	for _, segment := range segments {
+		out = append(out, segment.String())
 	}
 	return out
 }

@@ -5,25 +5,26 @@ import (
 	"testing"
 	"time"
 
+	"pgha/internal/base/wal"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/must"
 )
 
 func TestDecideMissingWAL(t *testing.T) {
-	at := func(name string) pgbackrest.Segment {
-		s, err := pgbackrest.ParseSegment(name)
+	at := func(name string) wal.Segment {
+		s, err := wal.ParseSegment(name)
 		must.Succeed(t, err)
 		return s
 	}
 	archive := func(names ...string) pgbackrest.Archive {
-		a := pgbackrest.Archive{Segments: map[pgbackrest.Segment]time.Time{}, Forks: map[uint32]pgbackrest.Fork{}}
+		a := pgbackrest.Archive{Segments: map[wal.Segment]time.Time{}, Forks: map[uint32]wal.Fork{}}
 		for _, name := range names {
 			a.Segments[at(name)] = time.Time{}
 		}
 		return a
 	}
 	src := archive("000000010000000000000001", "000000010000000000000002", "000000010000000000000003", "000000020000000000000003")
-	src.Forks[2] = pgbackrest.Fork{Parent: 1}
+	src.Forks[2] = wal.Fork{Parent: 1}
 	dst := archive("000000010000000000000002")
 	backups := []pgbackrest.Backup{{From: at("000000010000000000000002")}}
 	want := []string{"00000002.history", "000000010000000000000003", "000000020000000000000003"}

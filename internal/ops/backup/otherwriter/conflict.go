@@ -51,12 +51,12 @@ type conflictFinder interface {
 
 // hasConflictingWAL checks the oldest waiting file.
 func (d *Detector) hasConflictingWAL(ctx context.Context) (bool, error) {
-	wal := filepath.Join(d.n.Config.Postgres.DataDir, "pg_wal")
-	ready, err := archiving.ListTrimSuffix(filepath.Join(wal, "archive_status"), ".ready")
+	walDir := filepath.Join(d.n.Config.Postgres.DataDir, "pg_wal")
+	ready, err := archiving.ListTrimSuffix(filepath.Join(walDir, "archive_status"), ".ready")
 	if err != nil || len(ready) == 0 {
 		return false, err
 	}
-	marker, err := os.Stat(filepath.Join(wal, "archive_status", ready[0]+".ready"))
+	marker, err := os.Stat(filepath.Join(walDir, "archive_status", ready[0]+".ready"))
 	if err != nil || time.Since(marker.ModTime()) < conflictDelay {
 		return false, err
 	}
@@ -69,5 +69,5 @@ func (d *Detector) hasConflictingWAL(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return finder.Conflicts(ctx, repository.External, archive, filepath.Join(wal, ready[0]))
+	return finder.Conflicts(ctx, repository.External, archive, filepath.Join(walDir, ready[0]))
 }

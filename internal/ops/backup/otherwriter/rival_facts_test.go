@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
+	"pgha/internal/base/wal"
 	"pgha/internal/gate"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
@@ -84,7 +85,7 @@ func (c *rivalCase) walPath(name string) string {
 
 // archivedAround returns an archive with a file at this distance before the later generation began, and one after it.
 func (c *rivalCase) archivedAround(timeline uint32, distance time.Duration) pgbackrest.Archive {
-	return pgbackrest.Archive{Segments: map[pgbackrest.Segment]time.Time{
+	return pgbackrest.Archive{Segments: map[wal.Segment]time.Time{
 		{Timeline: timeline, File: 1}: c.later.At.Add(-distance), {Timeline: timeline, File: 2}: c.later.At.Add(distance),
 	}}
 }
@@ -121,7 +122,7 @@ func TestIsRival(t *testing.T) {
 		{"it paused", func(c *rivalCase) { c.repo.read = backuptest.ReadAtOnce(c.archivedAround(2, 10*time.Minute)) }, false, ""},
 		{"only the other one archived", func(c *rivalCase) { c.repo.read = backuptest.ReadAtOnce(c.archivedAround(3, time.Minute)) }, false, ""},
 		{"it has archived nothing since", func(c *rivalCase) {
-			last := map[pgbackrest.Segment]time.Time{{Timeline: 2}: c.later.At.Add(-time.Minute)}
+			last := map[wal.Segment]time.Time{{Timeline: 2}: c.later.At.Add(-time.Minute)}
 			c.repo.read = backuptest.ReadAtOnce(pgbackrest.Archive{Segments: last})
 		}, false, ""},
 		{"a takeover needs no check", func(c *rivalCase) { c.later.TookOver, c.repo.read = true, backuptest.FailToRead }, false, ""},
@@ -256,13 +257,13 @@ func TestConflictJob(t *testing.T) {
 func TestConflictJobRunsOnPrimaryWithExternalRepository(t *testing.T) {
 	external := settings.Settings{Store: "file:///mnt/store"}
 	for _, tc := range []struct {
-		settings        settings.Stored
-		isPrimary, want bool
+		settings            settings.Stored
+		admitsWriters, want bool
 	}{
 		{settings.Stored{On: true, Settings: external}, true, true}, {settings.Stored{On: true, Settings: external}, false, false},
 		{settings.Stored{Settings: external}, true, false}, {settings.Stored{On: true}, true, false},
 	} {
-		deps := node.Deps{Gate: func() gate.Status { return gate.Status{Self: tc.isPrimary, State: gate.Open} }}
+		deps := node.Deps{Gate: func() gate.Status { return gate.Status{Self: tc.admitsWriters, State: gate.Open} }}
 		m := newDetector(new(uint64(1)))
 		m.n.Attach(deps)
 		m.settings.Set(tc.settings)

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"pgha/internal/base/wal"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -24,9 +25,9 @@ func TestDecideKeptArchiving(t *testing.T) {
 		"lost for longer than the retention": {[]int{9899, 9900}, 9900, false},
 		"no WAL":                             {nil, 60, false},
 	} {
-		a := pgbackrest.Archive{Segments: map[pgbackrest.Segment]time.Time{{Timeline: 101}: at(-1), {Timeline: 102}: at(1)}}
+		a := pgbackrest.Archive{Segments: map[wal.Segment]time.Time{{Timeline: 101}: at(-1), {Timeline: 102}: at(1)}}
 		for i, minute := range tc.own {
-			a.Segments[pgbackrest.Segment{Timeline: 1, File: uint32(i)}] = at(minute)
+			a.Segments[wal.Segment{Timeline: 1, File: uint32(i)}] = at(minute)
 		}
 		if got := decideKeptArchiving(a, 1, at(0), at(tc.now)); got != tc.want {
 			t.Errorf("%s: got %t", name, got)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
@@ -90,7 +91,7 @@ func TestReleasedBundle(t *testing.T) {
 	store := backuptest.Attacher{Files: map[string][]byte{"a/pgha-cluster": data}}
 	all, _, err := key.Bundles(t.Context(), store, repository.External, []pgbackrest.Backup{{Label: "a"}})
 	must.Succeed(t, err)
-	if b := all[0]; string(b.State) != "state" || b.Generation.Number != 2 || b.SegmentSize != pgbackrest.DefaultSegmentSize || !b.Legacy {
+	if b := all[0]; string(b.State) != "state" || b.Generation.Number != 2 || b.SegmentSize != wal.DefaultSegmentSize || !b.Legacy {
 		t.Errorf("read %+v", b)
 	}
 }

@@ -49,7 +49,7 @@ func (k *Keeper) LocalJob() schedule.Job {
 		},
 		Run: func(ctx context.Context) error {
 			w := k.n.World()
-			if !w.ViewFresh || !isRestorableState(w) || !k.repos.HasLocalRepo() {
+			if !w.ViewFresh || !w.ArchiveSettled() || !k.repos.HasLocalRepo() {
 				return nil
 			}
 			if !isPrivate(k.localRepoFile(localKeyFile)) || !isPrivate(k.localRepoFile(localBundleFile)) {

@@ -46,13 +46,10 @@ func (k *Keeper) ExternalJob() schedule.Job {
 	}
 }
 
+// needsBundle reports whether the external repository should have a bundle of the present state. It should not during a restore or the
+// switch to another major version, because a new host could not finish either.
 func needsBundle(v settings.Stored, w node.World) bool {
-	return v.On && v.Settings.Store != "" && isRestorableState(w)
-}
-
-// isRestorableState is false during a restore or the switch to another major version: a new host could not finish either.
-func isRestorableState(w node.World) bool {
-	return w.Restoring == nil && (w.Major == nil || w.Major.Done || w.Major.Phase == "copy")
+	return v.On && v.Settings.Store != "" && w.ArchiveSettled()
 }
 
 // bundleInputs returns the values whose change outdates a bundle. etcd's revision would not do: it grows with every heartbeat.

@@ -99,7 +99,7 @@ func (a *Access) LacksRoom(v settings.Stored, name string) bool {
 }
 
 // TrackRoom updates the levels of the node-local repositories. Replicas do so too, so that a new primary knows which has missed WAL.
-func (a *Access) TrackRoom(v settings.Stored, own diskuse.Space, isPrimary bool) {
+func (a *Access) TrackRoom(v settings.Stored, own diskuse.Space, admitsWriters bool) {
 	for _, name := range v.RepoNodes() {
 		level := own.Level()
 		if name != a.n.Config.Name {
@@ -115,7 +115,7 @@ func (a *Access) TrackRoom(v settings.Stored, own diskuse.Space, isPrimary bool)
 		if !a.LacksRoom(v, name) {
 			continue
 		}
-		if _, known := a.Room.missed.Swap(name, true); !known && isPrimary {
+		if _, known := a.Room.missed.Swap(name, true); !known && admitsWriters {
 			a.n.Event(api.EventFault, name, api.ActorPgha, "backups go to only one disk, because that of %s is nearly full", name)
 		}
 	}

@@ -115,7 +115,7 @@ func (s *Scheduler) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *re
 	s.scanIfDue(ctx, rs, v)
 	table, err := v.Settings.Timetable(s.settings.ScheduleJitter())
 	w := s.n.World()
-	if err != nil || rs.scanFailed || w.Restoring != nil || w.Major != nil && !w.Major.Done && w.Major.Phase != "copy" {
+	if err != nil || rs.scanFailed || !w.ArchiveSettled() {
 		return // wait for another scan
 	}
 	if time.Since(rs.steppedAt) < clockSettleTime || dates.CheckClocks(s.n.Clocks(), rs.node, s.n.Config.Name) != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -95,10 +96,10 @@ func (e fakeArchiveEngine) Archive(context.Context, int, string) (pgbackrest.Arc
 // The PITR window starts after the last gap, even if a full backup has closed it.
 func TestRestorablePeriodStart(t *testing.T) {
 	start := time.Date(2026, 12, 1, 2, 0, 0, 0, time.UTC)
-	wal := func(file uint32) pgbackrest.Segment { return pgbackrest.Segment{Timeline: 1, File: file} }
+	segment := func(file uint32) wal.Segment { return wal.Segment{Timeline: 1, File: file} }
 	newBackup := func(archive string, file uint32, full bool) pgbackrest.Backup { // one file each hour
 		at := start.Add(time.Duration(file) * time.Hour)
-		return pgbackrest.Backup{Repo: 3, Archive: archive, Full: full, Start: at, Stop: at, From: wal(file), To: wal(file)}
+		return pgbackrest.Backup{Repo: 3, Archive: archive, Full: full, Start: at, Stop: at, From: segment(file), To: segment(file)}
 	}
 	three := []pgbackrest.Backup{newBackup("15-1", 1, true), newBackup("15-1", 4, false),
 		newBackup("15-1", 6, true), newBackup("15-1", 8, false)}
@@ -116,10 +117,10 @@ func TestRestorablePeriodStart(t *testing.T) {
 		{"another major version ran in between",
 			[]pgbackrest.Backup{newBackup("15-1", 1, true), newBackup("17-2", 3, true), newBackup("15-3", 6, true)}, 0, 6, 0},
 	} {
-		l := fakeArchiveEngine{&backuptest.Engine{Backups: tc.backups}, pgbackrest.Archive{Segments: map[pgbackrest.Segment]time.Time{}}}
+		l := fakeArchiveEngine{&backuptest.Engine{Backups: tc.backups}, pgbackrest.Archive{Segments: map[wal.Segment]time.Time{}}}
 		for file := uint32(1); file <= 10; file++ {
 			if file != tc.missingFile {
-				l.wal.Segments[wal(file)] = start
+				l.wal.Segments[segment(file)] = start
 			}
 		}
 		_, b := newNode(l.Engine, -1)

@@ -18,7 +18,7 @@ import (
 type observation struct {
 	switchover.Observation
 	nodes     map[string]State // reachable data nodes, by name
-	restoring *api.Restoring   // nil unless a restore is in progress
+	restoring *api.Restoring   // nil unless a restore has stopped the database
 	clocks    clocks.Survey
 }
 
@@ -29,7 +29,10 @@ func (t *Taker) observe(ctx context.Context, n *node.Node) (observation, error) 
 	if err != nil {
 		return o, err
 	}
-	o.restoring, o.clocks = n.World().Restoring, dates.ReadClocks(ctx, t.n)
+	if w := n.World(); w.RestoreHoldsClients() {
+		o.restoring = w.Restoring
+	}
+	o.clocks = dates.ReadClocks(ctx, n)
 	for name, a := range StateTask.RunOnMembers(ctx, n, n.World().PromotableNodes(), node.None{}) {
 		if a.Err == nil {
 			o.nodes[name] = a.Value
@@ -65,7 +68,7 @@ func decideNode(o observation, from string) (string, error) {
 	primary, reachable := o.nodes[o.Leader]
 	leader, _ := o.Member(o.Leader)
 	switch {
-	case o.restoring != nil && !o.restoring.Serves:
+	case o.restoring != nil:
 		return "", cluster.Errorf(cluster.CodeConflict, "%s has not finished, and a full backup follows automatically: see pgha status",
 			o.restoring.What)
 	case o.Leader == "":
