@@ -11,42 +11,48 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
-	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
 )
 
-// Authenticate is the reconcile step that keeps a witness from configuring this data node through etcd. After an upgrade from 0.4.0, the
-// primary signs the settings as it finds them. From then on, it undoes unsigned changes.
+const checkWitness = "check the witness, because root there can write etcd (SECURITY.md)"
+
+// Authenticate is the reconcile step that keeps a witness from configuring this data node through etcd. Data nodes sign the settings
+// with a key that a witness lacks. A cluster that is upgraded from 0.4.0 or earlier passes through three stages:
+//
+//  1. While a data node may run a version that does not sign, unsigned settings are accepted.
+//  2. Once all data nodes sign, the primary signs the settings as it finds them. It adds the parameters that were set only in
+//     Patroni's own configuration in etcd, which the next stage ignores.
+//  3. Each node that sees the result enforces signatures: it ignores unsigned changes, and as the primary it undoes them.
 func (m *Manager) Authenticate(ctx context.Context, w node.World) error {
 	before := m.n.Trust()
-	cfg := m.programs.PatroniConfig(w)
-	var pending map[string]string
+	patroniConfig := m.programs.PatroniConfig(w)
+	var toImport map[string]string // the parameters of stage 2
 	if !before.Enforced {
-		pending = patroni.ParametersToImport(w.View.Config, cfg)
+		toImport = patroni.ParametersToImport(w.View.Config, patroniConfig)
 	}
-	stated := m.n.Peers.StatedAddresses()
-	if stated == nil {
-		stated = map[string]netip.Addr{}
-	}
-	stated[m.n.Config.Name] = m.n.Config.Address
-	ready := w.ViewFresh && w.SettingsSigned && len(pending) == 0
-	trust, allSign := decideTrust(before, w.Members, stated, ready)
+	isSettled := w.ViewFresh && w.SettingsSigned && len(toImport) == 0
+
+	stated := m.statedAddresses()
+	trust := decideTrust(before, w.Members, stated, isSettled)
 	m.n.SetTrust(trust)
 	if trust.Enforced != before.Enforced || !maps.Equal(trust.Addresses, before.Addresses) {
-		m.n.Wake() // w was read under the former rule
+		m.n.Wake() // w was read under the former trust, so the next pass decides the rest
 		return nil
 	}
-	switch {
-	case !w.ViewFresh:
+	if !w.ViewFresh {
 		return nil
-	case !ready && w.View.Leader == m.n.Config.Name && (allSign || trust.Enforced):
-		return m.sign(ctx, w, pending)
-	case w.SettingsRejected:
+	}
+
+	isPastFirstStage := trust.Enforced || findSigningSupport(w.Members, stated) == allNodesSign
+	if isPastFirstStage && !isSettled && m.n.HoldsLeaderKey(w.View) {
+		return m.sign(ctx, w, toImport)
+	}
+	if w.SettingsRejected {
 		return errors.New("no data node wrote the settings in etcd, so this node keeps its own until the primary restores them: " + checkWitness)
 	}
-	if ignored := patroni.IgnoredEntries(w.View.Config, cfg); len(ignored) > 0 {
+	if ignored := patroni.IgnoredEntries(w.View.Config, patroniConfig); len(ignored) > 0 {
 		return fmt.Errorf("these entries of Patroni's configuration in etcd have no effect: %s. Set parameters with pgha config set, and remove "+
 			"each entry with patronictl -c %s edit-config -s NAME=null. If you did not add them, %s",
 			api.Clip(fmt.Sprintf("%q", ignored)), m.n.Paths.PatroniYML(), checkWitness)
@@ -54,37 +60,16 @@ func (m *Manager) Authenticate(ctx context.Context, w node.World) error {
 	return nil
 }
 
-const checkWitness = "check the witness, because root there can write etcd (SECURITY.md)"
-
-// decideTrust returns a node's next trust, and whether all data nodes are known to sign. stated has the result of
-// [node.Peers.StatedAddresses]. ready means that the settings in etcd are signed and complete. Nothing in etcd can end the
-// enforcement: only a data node can, by answering as an earlier version.
-func decideTrust(before config.Trust, members []cluster.Member, stated map[string]netip.Addr, ready bool) (config.Trust, bool) {
-	next := config.Trust{Enforced: before.Enforced, Addresses: map[string]netip.Addr{}}
-	allSign := true
-	for _, member := range members {
-		if member.Role != cluster.RoleData {
-			continue
-		}
-		addr, answered := stated[member.Name]
-		switch {
-		case addr.IsValid():
-			next.Addresses[member.Name] = addr
-		case answered:
-			next.Enforced, allSign = false, false
-		default:
-			allSign = false
-			if known, ok := before.Addresses[member.Name]; ok {
-				next.Addresses[member.Name] = known
-			}
-		}
-	}
-	next.Enforced = next.Enforced || allSign && ready
-	return next, allSign
+// statedAddresses returns the result of [node.Peers.StatedAddresses] and this node's own address.
+func (m *Manager) statedAddresses() map[string]netip.Addr {
+	stated := map[string]netip.Addr{}
+	maps.Copy(stated, m.n.Peers.StatedAddresses())
+	stated[m.n.Config.Name] = m.n.Config.Address
+	return stated
 }
 
-// sign stores the settings in effect with their HMAC. It adds the parameters that Patroni will no longer take from its own key.
-func (m *Manager) sign(ctx context.Context, w node.World, imported map[string]string) error {
+// sign stores the settings that are in effect on this node with their signature (an HMAC). It adds the parameters in toImport.
+func (m *Manager) sign(ctx context.Context, w node.World, toImport map[string]string) error {
 	store, err := m.n.Store()
 	if err != nil {
 		return err
@@ -92,23 +77,30 @@ func (m *Manager) sign(ctx context.Context, w node.World, imported map[string]st
 	ctx, cancel := context.WithTimeout(ctx, ops.QuorumTimeout)
 	defer cancel()
 	switch {
-	case m.n.Trust().Enforced: // the stored text may hide fields that only a later version reads
+	case m.n.Trust().Enforced:
+		// Replace the unsigned value instead of signing it: it may hide forged fields that only a later version reads.
 		err = store.PutSettings(ctx, w.Settings, w.SettingsRev)
-	case len(imported) == 0:
+	case len(toImport) == 0:
 		err = store.SignSettings(ctx, w.SettingsRev)
 	default:
-		next := w.Settings
-		next.Postgres = maps.Clone(imported)
-		maps.Copy(next.Postgres, w.Settings.Postgres)
-		what := "taken over from Patroni's configuration: " + strings.Join(slices.Sorted(maps.Keys(imported)), ", ")
-		change := cluster.SettingsChange{Actor: api.ActorPgha, What: []string{what}}
-		_, _, err = store.ChangeSettings(ctx, w.Settings, next, w.SettingsRev, change)
+		err = importParameters(ctx, store, w, toImport)
 	}
 	if errors.Is(err, cluster.ErrConflict) {
-		return nil // the other write starts a new pass
+		return nil // the settings have changed meanwhile, which starts another reconcile pass
 	}
 	if err == nil && w.SettingsRejected {
 		m.n.Emergency(api.EventConfig, "undid a change of the settings that no data node made", checkWitness)
 	}
+	return err
+}
+
+// importParameters adds PostgreSQL parameters to the settings, as a signed change in their history. Values in the settings prevail.
+func importParameters(ctx context.Context, store *cluster.Store, w node.World, parameters map[string]string) error {
+	next := w.Settings
+	next.Postgres = maps.Clone(parameters)
+	maps.Copy(next.Postgres, w.Settings.Postgres)
+	what := "taken over from Patroni's configuration: " + strings.Join(slices.Sorted(maps.Keys(parameters)), ", ")
+	change := cluster.SettingsChange{Actor: api.ActorPgha, What: []string{what}}
+	_, _, err := store.ChangeSettings(ctx, w.Settings, next, w.SettingsRev, change)
 	return err
 }

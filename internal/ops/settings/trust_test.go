@@ -28,7 +28,7 @@ func TestDecideTrust(t *testing.T) {
 		{name: "peer replaced", stated: addresses{"n2": moved}, enforced: true, wantEnforced: true, wantAddr: moved},
 	} {
 		before := config.Trust{Enforced: tc.enforced, Addresses: addresses{"n2": known}}
-		got, _ := decideTrust(before, members, tc.stated, tc.ready)
+		got := decideTrust(before, members, tc.stated, tc.ready)
 		if got.Enforced != tc.wantEnforced || got.Addresses["n2"] != tc.wantAddr {
 			t.Errorf("%s: got %+v, want enforcement %t and address %s", tc.name, got, tc.wantEnforced, tc.wantAddr)
 		}
