@@ -12,7 +12,7 @@
     const at = m.indexOf("=");
     return { name: m.slice(0, at), origin: m.slice(at + 1) };
   });
-  const homeName = document.querySelector(".seen")?.textContent.match(/^seen by ([^,]+)/)?.[1] || "This node";
+  const homeName = document.querySelector(".seen")?.dataset.node || "This node";
   let lastResponseAt = new Date(); // when this page's own node last answered
   let shownAt = Date.now(); // when any node last answered
   let probing = false;

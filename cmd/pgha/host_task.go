@@ -26,7 +26,9 @@ func hostTaskCommand() *cli.Command {
 			if c.Args().First() == apt.HookTask {
 				return runAptHook(c)
 			}
-			return programs.RunHostTask(c.Context, config.DefaultPaths(), c.Args().First(), c.Args().Tail(), os.Stdout)
+			paths, task := config.DefaultPaths(), c.Args().First()
+			err := programs.RunHostTask(c.Context, paths, task, c.Args().Tail(), os.Stdout)
+			return programs.SaveHostTaskReason(paths, task, err)
 		}),
 	}
 }

@@ -26,6 +26,9 @@ import (
 	"pgha/systemd"
 )
 
+// logCannotStart is the message in the log of a daemon that exits at its start.
+const logCannotStart = "cannot start"
+
 func runCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "run",
@@ -89,7 +92,7 @@ func runNode(ctx context.Context, paths config.Paths, w io.Writer) error {
 	})
 	if err != nil {
 		// The caller prints the error. Log it only to the file, for pgha status.
-		slog.New(fileHandler).Error("cannot start", "component", "pgha", "err", err)
+		slog.New(fileHandler).Error(logCannotStart, "component", "pgha", "err", err)
 		return image.HandleExit(ctx, err)
 	}
 	return image.HandleExit(ctx, n.Run(ctx))

@@ -134,7 +134,8 @@ func diagnoseDaemonDown(ctx context.Context, paths config.Paths, cause error) (r
 	if err := install.CheckStart(paths); err != nil {
 		reason += "; it cannot start: " + err.Error()
 	}
-	if line := paths.LogFiles().LastError(state.CreatedAt); !strings.Contains(reason, strings.TrimPrefix(line, "cannot start: ")) {
+	line := paths.LogFiles().LastError(state.CreatedAt)
+	if isRepetition := strings.Contains(reason, strings.TrimPrefix(line, logCannotStart+": ")); !isRepetition {
 		reason += "; its last error: " + line
 	}
 	todo = append(todo, unitHints(ctx)...)

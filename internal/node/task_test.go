@@ -12,6 +12,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/reasons"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 )
@@ -68,5 +69,17 @@ func TestTaskAbandonsUnresponsiveHost(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestTaskErrorsHaveReasons(t *testing.T) {
+	unknown := (&Node{}).unknownTaskError("reboot")
+	for want, err := range map[reasons.Reason]error{reasons.DaemonStopping: ErrDaemonStopping, reasons.UnknownTask: unknown} {
+		if !errors.Is(err, want) {
+			t.Errorf("%q lacks the reason %s", err, want)
+		}
+		if api.LegacyReason(err.Error()) != want {
+			t.Errorf("%q lacks the phrase in api/legacy.go, which older nodes look for", err)
+		}
 	}
 }

@@ -11,9 +11,9 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/reasons"
 	"pgha/internal/base/stall"
 	"pgha/internal/node"
-	"pgha/internal/pg/patroni"
 )
 
 const (
@@ -44,8 +44,8 @@ func (w *CopyWatch) Observe(ctx context.Context, s api.Status, name string) (new
 	err = w.observeReplica(ctx, s.Members[i])
 	var current []string
 	for _, c := range slices.Concat(s.Conditions.On(name).With(api.CodeReplica), s.Conditions.On(s.Leader).With(api.CodeReplicationSlots)) {
-		// Other problems of slots change their text with each write.
-		if c.Code == api.CodeReplicationSlots && !strings.Contains(c.Message, name+" "+patroni.WALShortageText) {
+		// Of the primary's slots, only this node's shortage of WAL matters. The other problems change their text with each write.
+		if c.Code == api.CodeReplicationSlots && !c.Involves(name) {
 			continue
 		}
 		current = append(current, c.Message)
@@ -54,7 +54,7 @@ func (w *CopyWatch) Observe(ctx context.Context, s api.Status, name string) (new
 		}
 		text := strings.TrimPrefix(c.Message, c.Code.Title()+": ")
 		news = append(news, text)
-		if strings.Contains(c.Message, patroni.FailedCopyText) && w.countFailure() {
+		if c.HasReason(reasons.CopyFailed) && w.countFailure() {
 			err = fmt.Errorf("%w on %s: %s. Remove the cause; the node keeps trying", ErrCopyFails, name, text)
 		}
 	}

@@ -3,11 +3,13 @@ package ops
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/reasons"
 	"pgha/internal/base/stall"
 	"pgha/internal/pg/patroni"
 )
@@ -55,5 +57,18 @@ func TestCopyWatchFollowsCatchUp(t *testing.T) {
 				t.Errorf("%s: got %v, want %v", name, err, c.want)
 			}
 		})
+	}
+}
+
+func TestCopyWatchIgnoresWording(t *testing.T) {
+	var watch CopyWatch
+	s := api.Status{Leader: "n1", Members: []api.MemberStatus{{Name: "n2", Reachable: true}}, Conditions: api.Conditions{
+		{Code: api.CodeReplica, Node: "n2", Message: "failure", Reason: reasons.CopyFailed},
+		{Code: api.CodeReplicationSlots, Node: "n1", Message: "shortage", Involved: "n2"},
+		{Code: api.CodeReplicationSlots, Node: "n1", Message: "shortage of another node", Involved: "n3"},
+	}}
+	news, err := watch.Observe(t.Context(), s, "n2")
+	if !slices.Equal(news, []string{"failure", "shortage"}) || err != nil || watch.failures != 1 {
+		t.Errorf("got %q, %v and %d failures", news, err, watch.failures)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os/exec"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -150,6 +151,14 @@ func TestCommandLineKeepsTextAsText(t *testing.T) {
 		out, err := exec.CommandContext(t.Context(), "sh", "-c", string(CommandLine("printf [%s]").Arg(value))).Output()
 		if err != nil || string(out) != "["+value+"]" {
 			t.Errorf("a shell reads %q as %q: %v", value, out, err)
+		}
+	}
+}
+
+func TestEndOfOperationBeginsWithItsKind(t *testing.T) {
+	for _, state := range []api.OperationState{api.OperationDone, api.OperationFailed} {
+		if text := describeEnd(api.Operation{Kind: "import", State: state}); !strings.HasPrefix(text, "import ") {
+			t.Errorf("the audit log would miss %q", text)
 		}
 	}
 }

@@ -220,13 +220,7 @@ func (e *execution) recordEnd(state api.OperationState, end api.OperationLine) {
 // announce records the end of an operation as an event, and has it sent as a notification if no command has shown it. pgha's own
 // work has conditions instead.
 func (r *Runner) announce(rec record) {
-	text := rec.Kind + " is done"
-	if rec.State != api.OperationDone {
-		verb := map[api.OperationState]string{
-			api.OperationFailed: "has failed", api.OperationCanceled: "was canceled", api.OperationInterrupted: "was interrupted",
-		}[rec.State]
-		text = fmt.Sprintf("%s %s: %s", rec.Kind, verb, rec.Error)
-	}
+	text := describeEnd(rec.Operation)
 	for _, detail := range []string{rec.Left, rec.NextStep()} {
 		if detail != "" {
 			text += "; " + detail
@@ -241,4 +235,15 @@ func (r *Runner) announce(rec record) {
 	case !rec.isRefusal():
 		r.n.Event(api.EventOperation, "", rec.Actor, "%s", text)
 	}
+}
+
+// describeEnd says how an operation has ended. The first word must be its kind, by which the audit log selects the imports.
+func describeEnd(o api.Operation) string {
+	if o.State == api.OperationDone {
+		return o.Kind + " is done"
+	}
+	verb := map[api.OperationState]string{
+		api.OperationFailed: "has failed", api.OperationCanceled: "was canceled", api.OperationInterrupted: "was interrupted",
+	}[o.State]
+	return fmt.Sprintf("%s %s: %s", o.Kind, verb, o.Error)
 }

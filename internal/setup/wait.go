@@ -52,10 +52,13 @@ func (s *Setup) waitStatus(ctx context.Context, limit time.Duration, done func(a
 	}
 }
 
+// postgresLabel precedes the state of PostgreSQL in an unmet condition.
+const postgresLabel = "PostgreSQL: "
+
 // waitingText adds the prefix "waiting", unless the daemon has done so. Patroni is unreachable during every normal start, so only
 // the error after a timeout reports that state.
 func waitingText(condition string) string {
-	if strings.Contains(condition, "PostgreSQL: "+node.StatePatroniUnreachable) {
+	if strings.Contains(condition, postgresLabel+node.StatePatroniUnreachable) {
 		return "starting PostgreSQL"
 	}
 	if strings.HasPrefix(condition, "waiting ") {
@@ -105,7 +108,7 @@ func isActive(s api.Status, role cluster.NodeRole) (bool, string) {
 	case m.Postgres == "primary", m.Postgres == "replica":
 		return true, ""
 	default:
-		return false, "PostgreSQL: " + cmp.Or(m.StartFailure, m.State, "starting")
+		return false, postgresLabel + cmp.Or(m.StartFailure, m.State, "starting")
 	}
 }
 
@@ -120,7 +123,7 @@ func hasJoined(s api.Status, role cluster.NodeRole) (bool, string) {
 	if role != cluster.RoleWitness {
 		// From a busy or distant primary, WAL is always in transit.
 		done = m.Postgres == "replica" && (m.LagBytes == 0 || m.Sync && !m.NotStreaming || m.Remote && !m.RecoveryPoint.IsZero())
-		missing = fmt.Sprintf("waiting for the copy of the data (PostgreSQL: %s)", cmp.Or(m.StartFailure, m.State, "starting"))
+		missing = "waiting for the copy of the data (" + postgresLabel + cmp.Or(m.StartFailure, m.State, "starting") + ")"
 	}
 	return done, cmp.Or(strings.Join(s.Problems, "; "), missing)
 }
@@ -157,5 +160,5 @@ func postgresState(s api.Status) string {
 	if m.State == "" {
 		return ""
 	}
-	return "PostgreSQL: " + cmp.Or(m.StartFailure, m.State)
+	return postgresLabel + cmp.Or(m.StartFailure, m.State)
 }

@@ -14,6 +14,7 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/reasons"
 )
 
 // RebootRequiredPath exists from an update that requires a reboot until that reboot.
@@ -103,13 +104,11 @@ func matchesOrigin(s host.System, pattern, release string) bool {
 	return true
 }
 
-// ErrListsUnavailable means that apt could not update its lists, so nothing was installed. The text crosses processes and versions.
-var ErrListsUnavailable = errors.New("apt cannot update its lists")
+// ErrListsUnavailable means that apt could not update its lists, so nothing was installed.
+var ErrListsUnavailable = reasons.AptListsUnavailable.Attach(errors.New("apt cannot update its lists"))
 
 // IsListsUnavailable reports whether err, also from another process or node, is [ErrListsUnavailable].
-func IsListsUnavailable(err error) bool {
-	return err != nil && strings.Contains(err.Error(), ErrListsUnavailable.Error())
-}
+func IsListsUnavailable(err error) bool { return errors.Is(err, reasons.AptListsUnavailable) }
 
 // listRetryDelays are the pauses between the attempts to update apt's lists. A mirror is inconsistent while it synchronizes.
 var listRetryDelays = []time.Duration{5 * time.Second, 30 * time.Second}

@@ -6,16 +6,16 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"pgha/internal/base/reasons"
 )
 
 // ErrPrimaryInUse means that an installation would replace files of the running primary, and changed nothing. New sessions would
-// load the new libraries into the old server, which can fail. The text crosses processes and versions: see [IsPrimaryInUse].
-var ErrPrimaryInUse = errors.New("apt would replace files of the running primary")
+// load the new libraries into the old server, which can fail. Test for it with [IsPrimaryInUse].
+var ErrPrimaryInUse = reasons.PrimaryInUse.Attach(errors.New("apt would replace files of the running primary"))
 
 // IsPrimaryInUse reports whether err, also from another process or node, is [ErrPrimaryInUse].
-func IsPrimaryInUse(err error) bool {
-	return err != nil && strings.Contains(err.Error(), ErrPrimaryInUse.Error())
-}
+func IsPrimaryInUse(err error) bool { return errors.Is(err, reasons.PrimaryInUse) }
 
 // CheckSparesPrimary returns [ErrPrimaryInUse] if installing the packages would replace the server or an extension of the
 // primary's major version. A major version of 0 means that this host runs no primary. apt's lists must be current.

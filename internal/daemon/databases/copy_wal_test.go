@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"pgha/api"
 	"pgha/internal/pg/postgres"
 )
 
@@ -18,5 +19,12 @@ func TestWALNeedError(t *testing.T) {
 		if got := fmt.Sprint(walNeedError("n2", need)); !strings.Contains(got, want) {
 			t.Errorf("%+v: got %q, want %q", need, got, want)
 		}
+	}
+}
+
+func TestOlderNodesRecognizeWALShortage(t *testing.T) {
+	warning := walNeedError("n2", postgres.WALNeed{Bytes: 600 << 20, Limit: 1 << 30})
+	if textOnly := api.CodeReplicationSlots.New(warning.Error(), ""); !textOnly.Involves("n2") {
+		t.Errorf("%q lacks the phrase in api/legacy.go", warning)
 	}
 }

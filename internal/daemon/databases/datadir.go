@@ -15,6 +15,7 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/schedule"
+	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgprogress"
 )
 
@@ -55,7 +56,7 @@ func (m *Manager) dataDirJob(user pgdata.Reader) schedule.Job {
 func (m *Manager) relayLauncher(ctx context.Context) {
 	var problem error
 	if text := readLauncherReport(filepath.Join(m.n.Paths.PostgresSocket(), "patroni-problem")); text != "" {
-		problem = errors.New(withSandboxRemedy(text))
+		problem = patroni.LauncherProblemReason(text).Attach(errors.New(withSandboxRemedy(text)))
 	}
 	m.n.ProblemContext(ctx, api.CodeReplica, problem)
 	event := filepath.Join(m.n.Paths.PostgresSocket(), "patroni-event")

@@ -113,11 +113,11 @@ func (m *Manager) repairRoles(ctx context.Context, c *pgx.Conn) error {
 		}
 	}
 	for _, f := range found {
-		if f == patroni.MonitorUser+" does not exist" { // in a new cluster, or one of an earlier version
+		if f == patroni.DriftMonitorUserMissing {
 			m.n.Log.Info("created a database role", "role", patroni.MonitorUser)
 			continue
 		}
-		if f == patroni.RewindUser+" may not replicate" { // as Patroni and earlier versions create it
+		if f == patroni.DriftRewindUserNoReplication {
 			continue
 		}
 		m.n.Event(api.EventSecrets, m.n.Config.Name, api.ActorPgha, "one of pgha's database roles was changed by hand: %s; reverted", f)

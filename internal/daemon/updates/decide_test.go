@@ -156,7 +156,7 @@ func TestDecideStep(t *testing.T) {
 }
 
 func TestDecideOutcome(t *testing.T) {
-	remote := func(err error) error { return fmt.Errorf("n1: %s (details)", err.Error()) }
+	remote := func(err error) error { return cluster.Errorf(cluster.CodeConflict, "n1: %s (details)", err) }
 	for _, c := range []struct {
 		failure error
 		state   api.UpdateState

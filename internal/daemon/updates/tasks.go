@@ -101,7 +101,7 @@ func (m *Manager) installUpdates(ctx context.Context, _ node.None) ([]string, er
 	m.n.Log.Error("cannot install the security updates", "err", err)
 	summary := summarizeAptError(err.Error())
 	if apt.IsListsUnavailable(err) {
-		summary = apt.ErrListsUnavailable.Error() + ": " + summary
+		return nil, cluster.Errorf(cluster.CodeConflict, "%s: %s (details: pgha logs on %s)", apt.ErrListsUnavailable, summary, m.n.Config.Name)
 	}
 	return nil, cluster.Errorf(cluster.CodeConflict, "%s (details: pgha logs on %s)", summary, m.n.Config.Name)
 }

@@ -108,6 +108,17 @@ func (h holder) subject() string {
 	return api.Clip(h.Kind + " " + h.Name)
 }
 
+// involved names a session or a prepared transaction for [api.Condition.Involved]. It returns "" for other holders.
+func (h holder) involved() string {
+	switch h.Kind {
+	case kindSession, kindReader:
+		return api.SessionHolder(h.PID)
+	case kindPrepared:
+		return api.PreparedHolder(h.Name)
+	}
+	return ""
+}
+
 func (h holder) describe() string {
 	owner := fmt.Sprintf("of user %q in database %q", h.User, h.Database)
 	switch h.Kind {

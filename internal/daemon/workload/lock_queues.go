@@ -151,5 +151,9 @@ func (s server) describeQueue(q lockQueue) api.Condition {
 	}
 	message := fmt.Sprintf("a lock queue %s has blocked clients for over a minute, %d now; its first blocker is %s",
 		place, len(q.clients), b)
-	return api.CodeLockQueue.New(message, remedy).About(q.subject())
+	blocker := api.SessionHolder(b.PID)
+	if b.PID == 0 {
+		blocker = api.PreparedHolder(b.Prepared)
+	}
+	return api.CodeLockQueue.New(message, remedy).About(q.subject()).Involving(blocker)
 }

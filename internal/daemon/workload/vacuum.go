@@ -67,7 +67,8 @@ func (c *vacuumCheck) find(ctx context.Context, now time.Time) (found api.Condit
 		hasOlder := slices.ContainsFunc(found, func(f api.Condition) bool { return f.Subject == h.subject() })
 		if h.isHarmful(held, state.FreezeTableAge) && !hasOlder && len(found) < maxFindings {
 			message := fmt.Sprintf("%s holds back vacuum by %d transactions", h.describe(), h.Age)
-			found = append(found, api.CodeVacuumHeldBack.New(message, c.holderRemedy(ctx, h)).About(h.subject()))
+			finding := api.CodeVacuumHeldBack.New(message, c.holderRemedy(ctx, h))
+			found = append(found, finding.About(h.subject()).Involving(h.involved()))
 		}
 	}
 	c.seen = seen

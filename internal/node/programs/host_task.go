@@ -152,7 +152,9 @@ func (m *Manager) runOnHost(ctx context.Context, task string, args ...string) er
 func runOutsideSandbox(ctx context.Context, p config.Paths, binary, task string, args ...string) error {
 	name := "pgha-host-" + task
 	argv := append([]string{binary, "host-task", task}, args...)
-	return systemd.RunOutside(ctx, name+".service", "pgha at work on this host: "+task, filepath.Join(p.Run, name+".out"), argv...)
+	return withHostTaskReason(p, task, func() error {
+		return systemd.RunOutside(ctx, name+".service", "pgha at work on this host: "+task, filepath.Join(p.Run, name+".out"), argv...)
+	})
 }
 
 // preserveWritablePaths adds the writable paths of the unit file at path to u. Paths are never dropped: tablespace links are

@@ -39,6 +39,17 @@ func requiredFunctions(role string) []string {
 // monitorSettings restrict MonitorUser even if a session does not set these limits itself.
 var monitorSettings = []string{"default_transaction_read_only=on", "statement_timeout=5s", "lock_timeout=1s"}
 
+// The deviations that need no operator's mistake. They are rows of [RoleDriftSQL].
+const (
+	// DriftMonitorUserMissing occurs in a new cluster, and in one of an earlier version.
+	DriftMonitorUserMissing = MonitorUser + " " + driftMissing
+	// DriftRewindUserNoReplication is how Patroni and earlier versions create that role.
+	DriftRewindUserNoReplication = RewindUser + " " + driftNoReplication
+
+	driftMissing       = "does not exist"
+	driftNoReplication = "may not replicate"
+)
+
 // RoleDriftSQL returns a query that lists deviations from [RoleSQL], one message per row. Run it as Superuser: other roles cannot
 // see whether passwords are set.
 func RoleDriftSQL() string {
@@ -51,10 +62,10 @@ func RoleDriftSQL() string {
 	return fmt.Sprintf(`WITH want (name, replication) AS (VALUES ('%[1]s', true), ('%[2]s', true), ('%[4]s', false)),
 role AS (SELECT want.*, a.* FROM want LEFT JOIN pg_catalog.pg_authid a ON a.rolname = want.name)
 SELECT name || ' ' || what FROM role, LATERAL (VALUES
-  (oid IS NULL, 'does not exist'),
+  (oid IS NULL, '%[6]s'),
   (NOT rolcanlogin, 'may not log in'),
   (rolpassword IS NOT NULL, 'has a password'),
-  (replication AND NOT rolreplication, 'may not replicate'),
+  (replication AND NOT rolreplication, '%[7]s'),
   (NOT replication AND rolreplication, 'may replicate'),
   (rolsuper, 'is a superuser'),
   (rolcreatedb OR rolcreaterole OR rolbypassrls, 'has unnecessary privileges'),
@@ -73,7 +84,8 @@ SELECT name || ' ' || what FROM role, LATERAL (VALUES
   (NOT pg_catalog.pg_has_role(oid, 'pg_monitor', 'USAGE'), 'is not a member of pg_monitor'),
   (NOT EXISTS (SELECT FROM pg_catalog.pg_db_role_setting s WHERE s.setrole = oid AND s.setdatabase = 0 AND s.setconfig @> '{%[5]s}'), 'has different settings')
 ) AS v (wrong, what) WHERE name = '%[4]s' AND oid IS NOT NULL AND wrong`,
-		ReplicationUser, RewindUser, strings.Join(functions, ", "), MonitorUser, strings.Join(monitorSettings, ","))
+		ReplicationUser, RewindUser, strings.Join(functions, ", "), MonitorUser, strings.Join(monitorSettings, ","),
+		driftMissing, driftNoReplication)
 }
 
 // RoleSQL returns idempotent statements that create pgha's roles. Patroni runs similar statements after initdb, but not on an

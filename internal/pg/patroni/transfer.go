@@ -1,6 +1,11 @@
 package patroni
 
-import "time"
+import (
+	"strings"
+	"time"
+
+	"pgha/internal/base/reasons"
+)
 
 // These values are shared with assets/launcher/pgha_transfer.py.
 const (
@@ -10,5 +15,10 @@ const (
 	FailedCopyText = "the last copy from the primary failed"
 )
 
-// WALShortageText follows the name of a member in the primary's warning that it nears the limit of its slot.
-const WALShortageText = "may run out of WAL"
+// LauncherProblemReason returns the reason of a problem that the launcher has reported from Patroni's process, or "".
+func LauncherProblemReason(report string) reasons.Reason {
+	if strings.Contains(report, FailedCopyText) {
+		return reasons.CopyFailed
+	}
+	return ""
+}

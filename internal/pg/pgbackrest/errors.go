@@ -1,6 +1,7 @@
 package pgbackrest
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -15,6 +16,8 @@ type Error struct {
 	Message string   // for the operator, with a remedy
 	Output  string   // pgBackRest's output, for logs
 	Found   Evidence // see [EvidenceIn]
+
+	deniedPath string // see [DeniedPath]
 }
 
 // Error returns Message, which is self-contained.
@@ -22,6 +25,29 @@ func (e *Error) Error() string { return e.Message }
 
 // IsKeyRejected reports whether a different access key might succeed.
 func (e *Error) IsKeyRejected() bool { return e.Message == msgKeyRejected }
+
+// DeniedPath returns the path that the user postgres may not access, if that is why a command failed with err. Otherwise it returns "".
+func DeniedPath(err error) string {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.deniedPath
+	}
+	return ""
+}
+
+// deniedActionRE matches what pgBackRest was not permitted to do. quotedPathRE finds the path in that.
+var (
+	deniedActionRE = re(`unable to ([^\n':]*'/[^\n]*?): \[13\] Permission denied`)
+	quotedPathRE   = re(`^[^']*'(/[^']*)'`)
+)
+
+// findDeniedPath returns the path in output that matches deniedActionRE.
+func findDeniedPath(output string) string {
+	action := deniedActionRE.FindStringSubmatch(output)[1]
+	if path := quotedPathRE.FindStringSubmatch(action); path != nil {
+		return path[1]
+	}
+	return ""
+}
 
 // IsBlockMapUnreadable reports whether a backup's copy process found a file of the repository short, damaged or missing. These
 // processes read only block maps there. pgBackRest 2.55 itself writes a short map if VACUUM empties a file during a backup.
@@ -101,7 +127,7 @@ var errorRules = []errorRule{
 		"the repository is full: free up space or shorten the retention"},
 	{0, re(`unable to create symlink '([^\n']*/latest)'[^\n]*(not supported|not permitted|not implemented)`),
 		"the file system does not support the symbolic link $1: name an SMB share by its mount point, or mount it with mfsymlinks"},
-	{0, re(`unable to ([^\n':]*'/[^\n]*?): \[13\] Permission denied`),
+	{0, deniedActionRE,
 		"the user postgres is not permitted to $1: correct the owner or mode of that path and its directory; " + msgSharedDirectory},
 	{0, re(`Permission denied`), "the user postgres may not write to the directory: make that user its owner"},
 	{0, re(`Read-only file system`), "the directory is read-only: check that it is mounted read-write, and is below /mnt, /srv, " +
@@ -145,6 +171,9 @@ func newError(command string, code int, output string) *Error {
 	for _, rule := range errorRules {
 		if (rule.code == 0 || rule.code == code) && (rule.pattern == nil || rule.pattern.MatchString(output)) {
 			e.Message = rule.message
+			if rule.pattern == deniedActionRE {
+				e.deniedPath = findDeniedPath(output)
+			}
 			// With a wrong passphrase pgBackRest fails earlier, at the info file.
 			if rule.message == msgWrongPassphrase && (command == "archive-get" || command == "restore") &&
 				!strings.Contains(output, ".info") {
