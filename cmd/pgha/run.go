@@ -85,7 +85,7 @@ func runNode(ctx context.Context, paths config.Paths, w io.Writer) error {
 		// The web page uses the same local API as the command line.
 		Page: func(n *daemon.Daemon) (http.Handler, error) {
 			return web.New(web.Options{
-				Source: api.NewLocal(paths), Access: n.Server, Log: log,
+				Source: api.NewLocal(paths), Access: n.Server, Log: log, Commands: pageCommands(),
 				Doctor: func(ctx context.Context) ([]web.Finding, error) { return collectWebFindings(ctx, n) },
 			})
 		},

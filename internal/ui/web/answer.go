@@ -137,13 +137,13 @@ type advice struct {
 }
 
 // buildToDo returns the remedies, the most severe first. Lines of one severity keep their order, in which causes precede symptoms.
-func buildToDo(s api.Status, names []string) (out []advice) {
+func buildToDo(s api.Status, commands commandFinder) (out []advice) {
 	for _, line := range s.ToDo {
 		var c api.Condition
 		if i := slices.IndexFunc(s.Conditions, func(c api.Condition) bool { return c.String() == line || c.Remedy == line }); i >= 0 {
 			c = s.Conditions[i]
 		}
-		out = append(out, advice{c.Severity, splitAdvice(line, c, names)})
+		out = append(out, advice{c.Severity, splitAdvice(line, c, commands)})
 	}
 	unrated := api.SeverityCritical // the steps that end an outage have no conditions of their own
 	if s.Health == api.Degraded {
@@ -156,10 +156,11 @@ func buildToDo(s api.Status, names []string) (out []advice) {
 }
 
 // splitAdvice marks no command in a message that quotes users, such as an application's name or the reason for maintenance.
-func splitAdvice(line string, c api.Condition, names []string) []textSpan {
+func splitAdvice(line string, c api.Condition, commands commandFinder) []textSpan {
 	message, ok := strings.CutSuffix(line, c.Remedy)
-	if ok && c.Remedy != "" && (c.IsFinding() || c.Code == api.CodeMaintenance) {
-		return append([]textSpan{{Text: message}}, splitCommands(c.Remedy, names)...)
+	quotesUsers := c.IsFinding() || c.Code == api.CodeMaintenance
+	if ok && c.Remedy != "" && quotesUsers {
+		return append([]textSpan{{Text: message}}, commands.split(c.Remedy)...)
 	}
-	return splitCommands(line, names)
+	return commands.split(line)
 }

@@ -98,7 +98,7 @@ func TestToDoStartsWithMostSevere(t *testing.T) {
 			api.CodeDiskLow.New("disk", "")}
 		s.ToDo = append(s.Conditions.Lines(), "step 1", "step 2")
 		var got []string
-		for _, a := range buildToDo(s, nil) {
+		for _, a := range buildToDo(s, newCommandFinder(testCommands)) {
 			got = append(got, string(a.Severity)+" "+a.Text[0].Text)
 		}
 		if !slices.Equal(got, want) {

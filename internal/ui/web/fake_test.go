@@ -197,7 +197,7 @@ func (f *fakeDaemon) VerifySession(token string) (c api.Caller, err error) {
 
 func newTestServer(t *testing.T, f *fakeDaemon) *Server {
 	t.Helper()
-	s, err := New(Options{Source: f, Access: f, Log: slog.New(slog.DiscardHandler)})
+	s, err := New(Options{Source: f, Access: f, Commands: testCommands, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

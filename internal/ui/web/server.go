@@ -35,6 +35,8 @@ type Options struct {
 	Source Source
 	Access Access
 	Log    *slog.Logger
+	// Commands are the commands of pgha, which the pages highlight in advice.
+	Commands []Command
 	// Doctor checks all nodes and returns the findings, most severe first. Nil disables the doctor page.
 	Doctor func(ctx context.Context) ([]Finding, error)
 }
@@ -43,6 +45,7 @@ type Options struct {
 type Server struct {
 	access      Access
 	log         *slog.Logger
+	commands    commandFinder
 	cache       statusCache
 	runs        runTracker
 	checks      doctorCache
@@ -61,7 +64,7 @@ type staticFile struct {
 // New returns the web UI of a node. It queries the daemon only on demand.
 func New(o Options) (*Server, error) {
 	s := &Server{access: o.Access, log: o.Log.With("component", "page"), cache: statusCache{source: o.Source},
-		mux: http.NewServeMux(), crossOrigin: http.NewCrossOriginProtection()}
+		commands: newCommandFinder(o.Commands), mux: http.NewServeMux(), crossOrigin: http.NewCrossOriginProtection()}
 	s.runs.source, s.checks.check = o.Source, o.Doctor
 	if err := s.loadAssets(assets.Web); err != nil {
 		return nil, fmt.Errorf("load page: %w", err)
@@ -124,7 +127,7 @@ func (s *Server) loadAssets(fsys fs.FS) error {
 		"add":   func(a, b int) int { return a + b },
 		"half":  func(a int) int { return a / 2 },
 		"join":  strings.Join,
-		"spans": func(text string) []textSpan { return splitCommands(text, nil) },
+		"spans": s.commands.split,
 	}
 	for _, name := range pages {
 		t, err := template.New("layout.html").Funcs(funcs).ParseFS(fsys, path.Join(path.Dir(name), "layout.html"), name)
@@ -238,7 +241,7 @@ func (s *Server) handleOverview(w http.ResponseWriter, r *http.Request, v visito
 		s.renderUnavailable(w, r, v, err)
 		return
 	}
-	body := buildOverview(snap.status, snap.events, s.cache.samples(r.Context()), time.Now())
+	body := buildOverview(snap.status, snap.events, s.cache.samples(r.Context()), s.commands, time.Now())
 	body.Examines = s.checks.check != nil
 	p := s.newPage(v, snap.status)
 	p.Title = body.Writes.Headline + " · " + body.Health + " · " + body.Cluster
@@ -279,7 +282,7 @@ func (s *Server) renderUnavailable(w http.ResponseWriter, r *http.Request, v vis
 	if refusal, ok := errors.AsType[*cluster.Error](err); ok {
 		text = formatSentence(refusal.Message)
 	}
-	p.Title, p.Body = unknownHeadline, splitCommands(text, nil)
+	p.Title, p.Body = unknownHeadline, s.commands.split(text)
 	p.Health, p.Live = "unknown", refreshSeconds
 	s.render(w, http.StatusServiceUnavailable, "unavailable", p)
 }

@@ -78,15 +78,14 @@ func healthTitle(h api.Health) string {
 }
 
 // buildOverview returns the content of the main page. It is pure.
-func buildOverview(s api.Status, events []api.Event, samples []api.Sample, now time.Time) overviewPage {
-	var names []string
+func buildOverview(s api.Status, events []api.Event, samples []api.Sample, commands commandFinder, now time.Time) overviewPage {
 	for _, m := range s.Members {
-		names = append(names, m.Name)
+		commands.members = append(commands.members, m.Name)
 	}
 	tone := pageTone(s)
 	v := overviewPage{
 		Cluster: s.Cluster, SeenBy: s.SeenBy, At: s.At, Tone: tone,
-		Writes: answerWrites(s), ToDo: buildToDo(s, names), NothingToDo: tone == "healthy",
+		Writes: answerWrites(s), ToDo: buildToDo(s, commands), NothingToDo: tone == "healthy",
 		Health: healthTitle(s.Health), Verdict: s.Verdict,
 		Facts: buildSummary(s), ReadWrite: buildEndpoints(s, s.ReadWrite), ReadOnly: buildEndpoints(s, s.ReadOnly), Events: events,
 		Floating: s.Floating,
@@ -101,7 +100,7 @@ func buildOverview(s api.Status, events []api.Event, samples []api.Sample, now t
 		}
 	}
 	for _, m := range s.Members {
-		v.Members = append(v.Members, buildMember(s, m, names, now))
+		v.Members = append(v.Members, buildMember(s, m, commands, now))
 	}
 	return v
 }
@@ -211,7 +210,7 @@ func buildFailover(f gate.Failover) failoverView {
 	}
 }
 
-func buildMember(s api.Status, m api.MemberStatus, names []string, now time.Time) memberView {
+func buildMember(s api.Status, m api.MemberStatus, commands commandFinder, now time.Time) memberView {
 	out := memberView{Name: m.Name, Role: "replica", Tone: "good", State: m.State}
 	switch {
 	case m.Role == cluster.RoleWitness:
@@ -256,7 +255,7 @@ func buildMember(s api.Status, m api.MemberStatus, names []string, now time.Time
 		add("Maintenance", m.Maintenance.Reason)
 	}
 	for _, p := range m.Problems {
-		out.Problems = append(out.Problems, splitCommands(p, names))
+		out.Problems = append(out.Problems, commands.split(p))
 	}
 	for _, c := range m.Certificates {
 		out.Certificates = append(out.Certificates, buildCertificate(c, now))

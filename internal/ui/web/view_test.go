@@ -11,8 +11,23 @@ import (
 	"pgha/internal/model/cluster"
 )
 
+// testCommands is the part of the command line's tree that these tests mention.
+var testCommands = []Command{
+	{Name: "backup", Subcommands: []Command{{Name: "on"}, {Name: "now"}}},
+	{Name: "config", Subcommands: []Command{{Name: "set", RequiredArgs: 1}}},
+	{Name: "db", Subcommands: []Command{{Name: "drop", RequiredArgs: 1}}},
+	{Name: "help", TakesAnyWord: true},
+	{Name: "logs", Choices: []string{"patroni", "postgres"}},
+	{Name: "maintenance", Subcommands: []Command{{Name: "leave"}}},
+	{Name: "operation", Subcommands: []Command{{Name: "follow"}}},
+	{Name: "recover", Subcommands: []Command{{Name: "data"}, {Name: "quorum"}}},
+	{Name: "token", Subcommands: []Command{{Name: "create"}}},
+	{Name: "doctor"}, {Name: "psql"}, {Name: "reinit", RequiredArgs: 1}, {Name: "reset"}, {Name: "resume"}, {Name: "status"}, {Name: "top"},
+}
+
 func TestSplitCommands(t *testing.T) {
-	names := []string{"n1", "n2"}
+	commands := newCommandFinder(testCommands)
+	commands.members = []string{"n1", "n2"}
 	for text, want := range map[string]string{
 		"bring back n1 (its pgha does not answer): start its host if that is down, then on it: systemctl start pgha": "bring back n1 (its pgha does not answer): start its host if that is down, then on it: [systemctl start pgha]",
 		"n1: pg_hba: it refuses all clients: pgha config set 'hba-=hostssl all all all reject'":                      "n1: pg_hba: it refuses all clients: [pgha config set 'hba-=hostssl all all all reject']",
@@ -27,15 +42,18 @@ func TestSplitCommands(t *testing.T) {
 		"pgha reset here, then pgha recover quorum on the data node":                "[pgha reset] here, then [pgha recover quorum] on the data node",
 		"wait: a replica is promoted by itself":                                     "wait: a replica is promoted by itself",
 		"pgha":                                                                      "pgha", "": "",
-		"or: pgha config set strict=off":            "or: [pgha config set strict=off]",
-		"pgha top --node n1 --terminate 42 ends it": "[pgha top --node n1 --terminate 42] ends it",
-		"see pgha help status first":                "see [pgha help status] first",
-		"no off-site copy: pgha backup on STORE":    "no off-site copy: [pgha backup on STORE]",
-		api.RepairCommand:                           "[" + api.RepairCommand + "]",
-		"pgha status.":                              "[pgha status].", "the pgha of n1 is old": "the pgha of n1 is old",
+		"or: pgha config set strict=off":                  "or: [pgha config set strict=off]",
+		"pgha top --node n1 --terminate 42 ends it":       "[pgha top --node n1 --terminate 42] ends it",
+		"pgha status. Then go on":                         "[pgha status]. Then go on",
+		"see pgha help status first":                      "see [pgha help status] first",
+		"no off-site copy: pgha backup on STORE":          "no off-site copy: [pgha backup on STORE]",
+		api.RepairCommand:                                 "[" + api.RepairCommand + "]",
+		"follow it: pgha operation follow 7 shows it":     "follow it: [pgha operation follow 7] shows it",
+		"pgha db drop app, since pgha db drop deletes it": "[pgha db drop app], since [pgha db drop] deletes it",
+		"pgha status.":                                    "[pgha status].", "the pgha of n1 is old": "the pgha of n1 is old",
 	} {
 		var b strings.Builder
-		for _, x := range splitCommands(text, names) {
+		for _, x := range commands.split(text) {
 			if x.Command {
 				b.WriteString("[" + x.Text + "]")
 			} else {
@@ -188,7 +206,7 @@ func TestOverviewShowsUnreachableReplica(t *testing.T) {
 		replica.Reachable = !down
 		s.ReadWrite = []string{netip.AddrPortFrom(s.Members[0].Addr, 5432).String(), netip.AddrPortFrom(replica.Addr, 5432).String()}
 		s.Backups = &api.Backups{On: true, Disks: []string{"n1", "n2"}}
-		v := buildOverview(s, nil, nil, s.At)
+		v := buildOverview(s, nil, nil, newCommandFinder(testCommands), s.At)
 		if v.ReadWrite[0].Down || v.ReadWrite[1].Down != down {
 			t.Errorf("down=%t: endpoints = %+v", down, v.ReadWrite)
 		}
