@@ -18,7 +18,8 @@ const (
 	SeverityCritical Severity = "critical"
 )
 
-// Condition is one fact about the cluster or a node that needs an operator's attention.
+// Condition is one fact about the cluster or a node that needs an operator's attention. The task notify-exchange sends conditions
+// in its request, so it must keep a new field from older nodes.
 type Condition struct {
 	Code     Code     `json:"code"`
 	Severity Severity `json:"severity"`

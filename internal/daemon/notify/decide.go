@@ -45,6 +45,20 @@ func (h history) merge(other history) {
 	}
 }
 
+// forOlderNodes returns a copy without the fields for which version 0.6.0 would reject the whole exchange.
+func (h history) forOlderNodes() history {
+	out := history{}
+	for key, r := range h {
+		if r.Open != nil {
+			open := *r.Open
+			open.Reason, open.Involved = "", ""
+			r.Open = &open
+		}
+		out[key] = r
+	}
+	return out
+}
+
 func (h history) prune(now time.Time) {
 	maps.DeleteFunc(h, func(_ string, r record) bool { return r.Open == nil && now.Sub(r.At) > 2*week })
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/reasons"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 )
@@ -144,5 +145,25 @@ func TestMessagesNameLossAndRestoreCheck(t *testing.T) {
 	m = summaryMessage(api.Status{Backups: &api.Backups{On: true, Check: &api.RestoreCheck{Started: tuesday, Problem: "damaged"}}})
 	if !strings.Contains(m.Text, "restore check: 2026-03-03 08:00:00 UTC: damaged") {
 		t.Errorf("summary: %s", m.Text)
+	}
+}
+
+func TestHistoryForOlderNodesHasNoNewFields(t *testing.T) {
+	open := api.Condition{Code: api.CodeDiskLow, Message: "full", Reason: reasons.CopyFailed, Involved: "/srv"}
+	got := history{"open": {At: tuesday, Open: &open}, "ended": {At: tuesday}}.forOlderNodes()
+	if *got["open"].Open != (api.Condition{Code: api.CodeDiskLow, Message: "full"}) || got["ended"] != (record{At: tuesday}) {
+		t.Errorf("got %+v and %+v", got["open"].Open, got["ended"])
+	}
+	if open.Involved == "" {
+		t.Error("the node's own history has changed")
+	}
+}
+
+func TestLowDiskExplainsOnlyItsOwnFilling(t *testing.T) {
+	low := api.CodeDiskLow.New("any wording", "").Involving("/data")
+	for dir, want := range map[string]bool{"/data": true, "/data/wal": false} {
+		if got := explains(api.Status{}, low, api.CodeDiskFilling.New("", "").About(dir)); got != want {
+			t.Errorf("%s: got %t, want %t", dir, got, want)
+		}
 	}
 }

@@ -119,7 +119,11 @@ func (m *Manager) runRound(ctx context.Context, o observation) {
 
 func (m *Manager) exchange(ctx context.Context) {
 	m.exchangeAt = time.Time{}
-	for name, r := range exchangeTask.RunOnAll(ctx, m.n, m.mergeHistory(nil)) {
+	own := m.mergeHistory(nil)
+	if node.RequireOneVersion(m.n.World().Members) != nil {
+		own = own.forOlderNodes()
+	}
+	for name, r := range exchangeTask.RunOnAll(ctx, m.n, own) {
 		if r.Err == nil {
 			m.mergeHistory(r.Value)
 		} else if slices.Contains(m.reachable, name) {
