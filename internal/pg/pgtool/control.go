@@ -6,9 +6,6 @@ import (
 	"pgha/internal/base/pgdata"
 )
 
-// Control has moved to package pgdata.
-type Control = pgdata.Control
-
 // ReadControl runs pg_controldata. The server need not be stopped.
 func (t Tools) ReadControl(ctx context.Context, dataDir string) (pgdata.Control, error) {
 	out, err := t.Run(ctx, "pg_controldata", "-D", dataDir)
