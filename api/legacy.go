@@ -15,8 +15,9 @@ import (
 // send. No other file may read pgha's own sentences, which tests/checks/deps enforces. The phrases here are those of the releases:
 // they do not follow when a message is reworded.
 //
-// During an upgrade, the older nodes look for the same phrases in this version's messages. The tests of each such message
-// therefore check that this file still understands it without the new field.
+// During an upgrade, the older nodes look for the same phrases in this version's messages. An older node acts on the phrases in
+// legacyReasons and on the shortage of WAL, so tests keep those in the messages. Without the others, it only gives less precise advice
+// or repeats a warning.
 
 // legacyReasons has the phrase by which each reason is recognized in the message of an error or a condition.
 var legacyReasons = []struct {
