@@ -286,11 +286,6 @@ func (n *Node) DiskEmergency(kind api.EventKind, format string, args ...any) {
 	})
 }
 
-// EmergencyEvent is the former name of [Node.DiskEmergency].
-func (n *Node) EmergencyEvent(kind api.EventKind, format string, args ...any) {
-	n.DiskEmergency(kind, format, args...)
-}
-
 // UnseenOperationEvent records the end of an operation that no command has shown. It is also sent as a notification.
 func (n *Node) UnseenOperationEvent(o api.Operation, text string) {
 	n.recordEvent(slog.LevelInfo, api.Event{Kind: api.EventOperation, Actor: o.Actor, Text: text, Operation: o.ID, Outcome: o.State})
