@@ -19,7 +19,8 @@ func describeCommands(app *cli.App, commands []*cli.Command) (out []web.Command)
 		if c.Hidden {
 			continue
 		}
-		described := web.Command{Name: c.Name, Subcommands: describeCommands(app, c.Subcommands), RequiredArgs: countRequiredArgs(c.ArgsUsage)}
+		described := web.Command{Name: c.Name, Subcommands: describeCommands(app, c.Subcommands)}
+		described.RequiredArgs = countRequiredArgs(c.ArgsUsage)
 		if c.Name == "help" { // it searches the manual for any word, also one that its completion does not offer
 			described.TakesAnyWord = true
 		} else {

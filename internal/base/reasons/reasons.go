@@ -44,4 +44,4 @@ type withReason struct {
 	reason Reason
 }
 
-func (e withReason) Unwrap() []error { return []error{e.reason, e.error} }
+func (w withReason) Unwrap() []error { return []error{w.reason, w.error} }

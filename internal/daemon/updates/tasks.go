@@ -99,11 +99,11 @@ func (m *Manager) installUpdates(ctx context.Context, _ node.None) ([]string, er
 		return nil, cluster.Errorf(cluster.CodeConflict, "%s", apt.ErrPrimaryInUse)
 	}
 	m.n.Log.Error("cannot install the security updates", "err", err)
-	summary := summarizeAptError(err.Error())
+	summary := fmt.Sprintf("%s (details: pgha logs on %s)", summarizeAptError(err.Error()), m.n.Config.Name)
 	if apt.IsListsUnavailable(err) {
-		return nil, cluster.Errorf(cluster.CodeConflict, "%s: %s (details: pgha logs on %s)", apt.ErrListsUnavailable, summary, m.n.Config.Name)
+		return nil, cluster.Errorf(cluster.CodeConflict, "%s: %s", apt.ErrListsUnavailable, summary)
 	}
-	return nil, cluster.Errorf(cluster.CodeConflict, "%s (details: pgha logs on %s)", summary, m.n.Config.Name)
+	return nil, cluster.Errorf(cluster.CodeConflict, "%s", summary)
 }
 
 // summarizeAptError returns the first error message in apt's output, or else the last line.
