@@ -14,13 +14,15 @@ type Attacher struct {
 	Files map[string][]byte
 }
 
-func (f Attacher) Attach(_ context.Context, name string, data []byte) error {
-	f.Files[name] = data
+// Attach stores a file.
+func (a Attacher) Attach(_ context.Context, name string, data []byte) error {
+	a.Files[name] = data
 	return nil
 }
 
-func (f Attacher) Attachments(context.Context, int) (names []string, _ error) {
-	for name := range f.Files {
+// Attachments lists the files outside of backups.
+func (a Attacher) Attachments(context.Context, int) (names []string, _ error) {
+	for name := range a.Files {
 		if !strings.Contains(name, "/") {
 			names = append(names, name)
 		}
@@ -28,8 +30,9 @@ func (f Attacher) Attachments(context.Context, int) (names []string, _ error) {
 	return names, nil
 }
 
-func (f Attacher) Attachment(_ context.Context, _ int, file string) ([]byte, error) {
-	data, ok := f.Files[file]
+// Attachment reads a file.
+func (a Attacher) Attachment(_ context.Context, _ int, file string) ([]byte, error) {
+	data, ok := a.Files[file]
 	switch {
 	case !ok:
 		return nil, fs.ErrNotExist
@@ -39,6 +42,7 @@ func (f Attacher) Attachment(_ context.Context, _ int, file string) ([]byte, err
 	return data, nil
 }
 
-func (f Attacher) BackupFile(ctx context.Context, repo int, backup, name string) ([]byte, error) {
-	return f.Attachment(ctx, repo, backup+"/"+name)
+// BackupFile reads a file of a backup.
+func (a Attacher) BackupFile(ctx context.Context, repo int, backup, name string) ([]byte, error) {
+	return a.Attachment(ctx, repo, backup+"/"+name)
 }

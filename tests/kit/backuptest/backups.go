@@ -9,10 +9,13 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
+// GB is the size of each backup of [ParseBackups].
 const GB = 1 << 30
 
+// TestArchive is the archive of the backups of [OnFirstTimeline].
 const TestArchive = "15-1"
 
+// OnDay returns the start of the nth day of 2026.
 func OnDay(n int) time.Time { return time.Date(2026, 1, n, 0, 0, 0, 0, time.UTC) }
 
 // ParseBackups reads labels such as "F1 I2 f8": a full or incremental backup of 1 GB, damaged in lower case, and its day.

@@ -11,9 +11,10 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
+// ErrNoAnswer is the error of a fake that does not answer.
 var ErrNoAnswer = errors.New("no answer")
 
-// Engine is an in-memory Engine.
+// Engine is an in-memory [repository.Engine] for the external repository.
 type Engine struct {
 	Backups   []pgbackrest.Backup
 	Count     int
@@ -23,6 +24,7 @@ type Engine struct {
 	Started   chan struct{} // signalled when Backup blocks
 }
 
+// Info lists the backups, and one of another repository.
 func (e *Engine) Info(context.Context) (pgbackrest.Info, error) {
 	// Another repository has a backup too.
 	other := pgbackrest.Backup{Label: "other", Repo: 1, Full: true}
@@ -30,6 +32,7 @@ func (e *Engine) Info(context.Context) (pgbackrest.Info, error) {
 		Backups: append([]pgbackrest.Backup{other}, e.Backups...)}, nil
 }
 
+// Backup adds a backup of 100 bytes.
 func (e *Engine) Backup(_ context.Context, repo int, full bool, progress pgbackrest.Progress) error {
 	progress(0.25)
 	if e.Release != nil {
@@ -45,6 +48,7 @@ func (e *Engine) Backup(_ context.Context, repo int, full bool, progress pgbackr
 	return nil
 }
 
+// Remove deletes the oldest backup, and refuses any other.
 func (e *Engine) Remove(_ context.Context, _ int, label string) error {
 	if e.Backups[0].Label != label {
 		return errors.New("not the oldest")
@@ -56,11 +60,12 @@ func (e *Engine) Remove(_ context.Context, _ int, label string) error {
 // ArchiveRead stands for the work of listing an archive.
 type ArchiveRead func(context.Context) (pgbackrest.Archive, error)
 
+// ReadAtOnce returns a without delay.
 func ReadAtOnce(a pgbackrest.Archive) ArchiveRead {
 	return func(context.Context) (pgbackrest.Archive, error) { return a, nil }
 }
 
-// ReadForAnHour reports progress meanwhile.
+// ReadForAnHour returns a after an hour, and reports progress meanwhile.
 func ReadForAnHour(a pgbackrest.Archive) ArchiveRead {
 	return func(ctx context.Context) (pgbackrest.Archive, error) {
 		for end := time.Now().Add(time.Hour); time.Now().Before(end) && poll.Sleep(ctx, 10*time.Second); {
@@ -70,11 +75,13 @@ func ReadForAnHour(a pgbackrest.Archive) ArchiveRead {
 	}
 }
 
+// ReadForever makes no progress until ctx is done.
 func ReadForever(ctx context.Context) (pgbackrest.Archive, error) {
 	<-ctx.Done()
 	return pgbackrest.Archive{}, context.Cause(ctx)
 }
 
+// FailToRead returns [ErrNoAnswer].
 func FailToRead(context.Context) (pgbackrest.Archive, error) {
 	return pgbackrest.Archive{}, ErrNoAnswer
 }

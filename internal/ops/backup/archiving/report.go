@@ -9,14 +9,14 @@ import (
 	"pgha/internal/base/host"
 )
 
-// diskWarnPercent is the usage at which status starts to estimate the remaining time.
-const diskWarnPercent = 70
-
-// backlogWarnDelay hides short repository outages from that estimate.
-const backlogWarnDelay = 2 * time.Minute
-
-// maxTimeUntilPause stands for "never".
-const maxTimeUntilPause = 365 * 24 * time.Hour
+const (
+	// diskWarnPercent is the disk usage at which status starts to estimate the time until archiving is suspended.
+	diskWarnPercent = 70
+	// backlogWarnDelay hides short repository outages from that estimate.
+	backlogWarnDelay = 2 * time.Minute
+	// maxTimeUntilPause stands for "never".
+	maxTimeUntilPause = 365 * 24 * time.Hour
+)
 
 // Report returns the primary's archiving progress, or nil on a replica or while backups are off.
 func (a *Archiver) Report(primary bool) *api.ArchiveReport {
@@ -31,14 +31,16 @@ func (a *Archiver) Report(primary bool) *api.ArchiveReport {
 	return r
 }
 
-// decideTimeUntilPause estimates the time until unarchived WAL is deleted, from the backlog's growth so far. It returns 0 if no
-// warning is needed.
+// decideTimeUntilPause estimates the time until archiving is suspended and unarchived WAL is deleted, from a backlog that has grown to
+// this many bytes within age. It returns 0 if no warning is needed.
 func decideTimeUntilPause(backlog uint64, age time.Duration, free, total uint64) time.Duration {
-	used, full := total-min(free, total), total/100*diskuse.LowPercent
-	if backlog == 0 || age < backlogWarnDelay || used < total/100*diskWarnPercent {
+	used, pausesAt := total-min(free, total), total/100*diskuse.LowPercent
+	hasLastingBacklog := backlog > 0 && age >= backlogWarnDelay
+	if !hasLastingBacklog || used < total/100*diskWarnPercent {
 		return 0
 	}
-	seconds := age.Seconds() * float64(full-min(used, full)) / float64(backlog)
+	left := pausesAt - min(used, pausesAt)
+	seconds := age.Seconds() * float64(left) / float64(backlog)
 	return time.Duration(min(max(seconds, 1), maxTimeUntilPause.Seconds())) * time.Second
 }
 

@@ -14,22 +14,27 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pgha/api"
 	"pgha/internal/base/poll"
 	"pgha/internal/base/procstat"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
 )
 
-// repoUnreachableTimeout is the age of the backlog at which the repository counts as unreachable.
-const repoUnreachableTimeout = 30 * time.Second
-
 const (
-	// archiveBlockTTL is how long archiving stays blocked for a PostgreSQL shutdown. shutdownPushTimeout limits each archive-push
-	// during the shutdown.
-	archiveBlockTTL     = 2 * time.Minute
+	// repoUnreachableTimeout is the age of the backlog at which the repository counts as unreachable.
+	repoUnreachableTimeout = 30 * time.Second
+	// archiveBlockTTL is how long archiving stays blocked for a PostgreSQL shutdown.
+	archiveBlockTTL = 2 * time.Minute
+	// shutdownPushTimeout limits each archive-push during the shutdown.
 	shutdownPushTimeout = 2 * time.Second
 	pushPollInterval    = 250 * time.Millisecond
 )
+
+// isRepoUnreachable judges by the age of a backlog, which may be nil.
+func isRepoUnreachable(backlog *api.ArchiveReport) bool {
+	return backlog != nil && backlog.Waiting > 0 && time.Since(backlog.Since) >= repoUnreachableTimeout
+}
 
 // UnblockShutdown keeps an unreachable repository from delaying PostgreSQL's shutdown. PostgreSQL archives until it exits, which
 // takes 100 s if the repository accepts data but never responds. No WAL is lost: the next primary archives the rest.
@@ -38,8 +43,7 @@ func (a *Archiver) UnblockShutdown() {
 		return
 	}
 	timeout := shutdownPushTimeout
-	r, err := Backlog(a.n.Config.Postgres.DataDir)
-	if err == nil && r.Waiting > 0 && time.Since(r.Since) >= repoUnreachableTimeout {
+	if backlog, err := Backlog(a.n.Config.Postgres.DataDir); err == nil && isRepoUnreachable(backlog) {
 		timeout = 0
 	}
 	go func() { // the last segment is written during the shutdown
@@ -76,8 +80,8 @@ func (a *Archiver) blockArchiving() {
 // isRunningReplica reports whether Patroni lists this node as a running replica, which means that the shutdown is over.
 func (a *Archiver) isRunningReplica() bool {
 	return slices.ContainsFunc(a.n.World().View.Members, func(member patroni.MemberKey) bool {
-		return member.Name == a.n.Config.Name && member.Role == patroni.RoleReplica &&
-			(member.State == "running" || member.State == "streaming")
+		isRunning := member.State == "running" || member.State == "streaming"
+		return member.Name == a.n.Config.Name && member.Role == patroni.RoleReplica && isRunning
 	})
 }
 
@@ -88,8 +92,7 @@ func (a *Archiver) isLeaderArchiveStalled() bool {
 	if leader == "" || leader == a.n.Config.Name {
 		return false
 	}
-	r := a.n.Peers.LastReport(leader).Postgres.Archive
-	return r != nil && r.Waiting > 0 && time.Since(r.Since) >= repoUnreachableTimeout
+	return isRepoUnreachable(a.n.Peers.LastReport(leader).Postgres.Archive)
 }
 
 // killSlowPushes kills archive-push processes that exceed timeout. firstSeen is keyed by PID. Restores and major upgrades are
@@ -123,9 +126,12 @@ func (a *Archiver) killSlowPushes(firstSeen map[int]time.Time, now time.Time, ti
 // isPushProcess reports whether pid is an archive-push of this node.
 func (a *Archiver) isPushProcess(pid int) bool {
 	cmdline, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+	if err != nil {
+		return false
+	}
 	argv := strings.Split(string(cmdline), "\x00")
-	return err == nil && argv[0] == pgbackrest.Program && slices.Contains(argv, "archive-push") &&
-		slices.Contains(argv, "--config="+a.n.Paths.BackupConf())
+	isPush := argv[0] == pgbackrest.Program && slices.Contains(argv, "archive-push")
+	return isPush && slices.Contains(argv, "--config="+a.n.Paths.BackupConf())
 }
 
 // killPush kills an archive-push, guarding against PID reuse. PostgreSQL retries a file whose command failed, but its archiver

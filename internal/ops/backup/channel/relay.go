@@ -48,22 +48,11 @@ func (ch *Channel) Serve(ctx context.Context) error {
 // forwardToPeer connects a local pgBackRest to another data node.
 func (ch *Channel) forwardToPeer(w http.ResponseWriter, r *http.Request) {
 	var req pgbackrest.RemoteRequest
-	err := api.ReadStrictly(w, r, &req)
-	if err == nil {
-		err = req.Validate()
+	if err := api.ReadStrictly(w, r, &req); err != nil {
+		api.Reply(w, nil, err)
+		return
 	}
-	var member cluster.Member
-	if err == nil {
-		member, err = ch.n.Member(req.Host)
-	}
-	if err == nil && member.Role != cluster.RoleData {
-		err = cluster.Errorf(cluster.CodeBadRequest, "%s is a witness", member.Name)
-	}
-	var peer io.ReadWriteCloser
-	if err == nil {
-		peer, err = api.Connect(r.Context(), ch.n.Peers.Client, "https://"+member.APIAddr()+api.PathBackupChannel, req)
-		err = ch.n.Peers.Describe(member.APIAddr(), err)
-	}
+	peer, err := ch.connectToPeer(r.Context(), req)
 	if err != nil {
 		api.Reply(w, nil, err)
 		return
@@ -71,20 +60,36 @@ func (ch *Channel) forwardToPeer(w http.ResponseWriter, r *http.Request) {
 	ch.logChannelError(api.Agree(w, peer))
 }
 
+// connectToPeer asks the daemon of req.Host to start the remote pgBackRest, and returns the connection to that process.
+func (ch *Channel) connectToPeer(ctx context.Context, req pgbackrest.RemoteRequest) (io.ReadWriteCloser, error) {
+	if err := req.Validate(); err != nil {
+		return nil, err
+	}
+	member, err := ch.n.Member(req.Host)
+	if err != nil {
+		return nil, err
+	}
+	if member.Role != cluster.RoleData {
+		return nil, cluster.Errorf(cluster.CodeBadRequest, "%s is a witness", member.Name)
+	}
+	peer, err := api.Connect(ctx, ch.n.Peers.Client, "https://"+member.APIAddr()+api.PathBackupChannel, req)
+	return peer, ch.n.Peers.Describe(member.APIAddr(), err)
+}
+
 // HandlePeerRequest starts a remote pgBackRest for another data node. The peer chooses only the kind of process; all paths are
 // this node's.
 func (ch *Channel) HandlePeerRequest(w http.ResponseWriter, r *http.Request) {
 	var req pgbackrest.RemoteRequest
 	err := api.ReadStrictly(w, r, &req)
-	var s *remoteProcess
+	var process io.ReadWriteCloser
 	if err == nil {
-		s, err = ch.StartRemote(r.Context(), req)
+		process, err = ch.StartRemote(r.Context(), req)
 	}
 	if err != nil {
 		api.Reply(w, nil, err)
 		return
 	}
-	ch.logChannelError(api.Agree(w, s))
+	ch.logChannelError(api.Agree(w, process))
 }
 
 func (ch *Channel) logChannelError(err error) {
@@ -101,15 +106,26 @@ type remoteProcess struct {
 	cancel context.CancelFunc
 }
 
-// StartRemote starts a remoteProcess and waits for its first output.
-func (ch *Channel) StartRemote(ctx context.Context, req pgbackrest.RemoteRequest) (*remoteProcess, error) {
+// settingsFor returns the settings with which to serve a peer's request. This node's local repository stays readable while backups are
+// off or go elsewhere, so a read of it gets settings that name only the disks.
+func (ch *Channel) settingsFor(req pgbackrest.RemoteRequest) (settings.Stored, error) {
 	v, _ := ch.settings.Get()
-	if isLocalRepoRead(v, ch.n.Config.Name, req) {
-		v = settings.Stored{Disks: v.Disks}
-	} else if former := (settings.Stored{Disks: v.RemoteDisks}); isLocalRepoRead(former, ch.n.Config.Name, req) {
-		v = former
-	} else if !v.On {
-		return nil, cluster.Errorf(cluster.CodeConflict, "backups are off on %s", ch.n.Config.Name)
+	for _, disksOnly := range []settings.Stored{{Disks: v.Disks}, {Disks: v.RemoteDisks}} {
+		if isLocalRepoRead(disksOnly, ch.n.Config.Name, req) {
+			return disksOnly, nil
+		}
+	}
+	if !v.On {
+		return v, cluster.Errorf(cluster.CodeConflict, "backups are off on %s", ch.n.Config.Name)
+	}
+	return v, nil
+}
+
+// StartRemote starts the pgBackRest that a peer has requested, and waits for its first output. Closing the result stops the process.
+func (ch *Channel) StartRemote(ctx context.Context, req pgbackrest.RemoteRequest) (io.ReadWriteCloser, error) {
+	v, err := ch.settingsFor(req)
+	if err != nil {
+		return nil, err
 	}
 	c, _, err := ch.repos.BuildConfig(v)
 	if err != nil {
@@ -138,12 +154,13 @@ func (ch *Channel) StartRemote(ctx context.Context, req pgbackrest.RemoteRequest
 		cancel()
 		return nil, fmt.Errorf("run pgBackRest: %w", err)
 	}
-	s := &remoteProcess{bufio.NewReader(out), in, cmd, cancel}
-	if _, err := s.Reader.(*bufio.Reader).Peek(1); err != nil {
-		_ = s.Close() // stderr has the reason
+	output := bufio.NewReader(out)
+	process := &remoteProcess{Reader: output, WriteCloser: in, cmd: cmd, cancel: cancel}
+	if _, err := output.Peek(1); err != nil {
+		_ = process.Close() // stderr has the reason
 		return nil, cluster.Errorf(cluster.CodeUnavailable, "pgBackRest on %s: %s", ch.n.Config.Name, strings.TrimSpace(stderr.String()))
 	}
-	return s, nil
+	return process, nil
 }
 
 // Close stops the process if it is still running.
@@ -155,9 +172,9 @@ func (p *remoteProcess) Close() error {
 	return p.cmd.Wait()
 }
 
-// isLocalRepoRead reports whether a peer's request only reads the named node's local repository. Reads stay allowed when that
-// repository no longer receives WAL.
+// isLocalRepoRead reports whether a peer's request only reads the named node's local repository.
 func isLocalRepoRead(s settings.Stored, name string, req pgbackrest.RemoteRequest) bool {
-	return req.Type == pgbackrest.RemoteRepo && req.Repo == s.RepoNumber(name) &&
-		slices.Contains([]string{"archive-get", "info", "repo-get", "repo-ls", "restore", "verify"}, req.Verb)
+	isForLocalRepo := req.Type == pgbackrest.RemoteRepo && req.Repo == s.RepoNumber(name)
+	onlyReads := slices.Contains([]string{"archive-get", "info", "repo-get", "repo-ls", "restore", "verify"}, req.Verb)
+	return isForLocalRepo && onlyReads
 }

@@ -14,6 +14,7 @@ import (
 	"pgha/internal/node"
 )
 
+// Day is the unit of the retention, and the interval of scheduled backups.
 const Day = 24 * time.Hour
 
 // IsFuture reports whether a stored time is from a clock that was ahead of the present one.
@@ -22,7 +23,7 @@ func IsFuture(stored, now time.Time) bool { return stored.Sub(now) > clocks.Tole
 // Now returns the time, by the majority's clock if this node's is wrong.
 func Now(n *node.Node) time.Time { return n.Clock().Correct(time.Now()) }
 
-// ReadClocks compares the members' clocks afresh.
+// ReadClocks compares the members' clocks now, instead of relying on the last periodic check.
 func ReadClocks(ctx context.Context, n *node.Node) clocks.Survey {
 	n.CheckClock(ctx)
 	return n.Clocks()

@@ -21,7 +21,7 @@ const (
 	outlineStallLimit = 20 * time.Second
 )
 
-// outlineReader is implemented by [pgbackrest.Runner].
+// outlineReader reads an archive's timeline histories and evidence, without listing its WAL segments. [pgbackrest.Runner] implements it.
 type outlineReader interface {
 	ArchiveOutline(ctx context.Context, repo int, archive string) (pgbackrest.Archive, error)
 }
@@ -75,11 +75,13 @@ func RequireRecentState(w node.World) error {
 	return errors.New("this node cannot read the cluster's state from etcd: see pgha status")
 }
 
-// requireEvidence holds up an expiry while a damaged record, written at the time lost, may be about the newest full backup.
-// It holds up no deletion for space, because that would prevent the next backup.
+// requireEvidence fails if backups are to expire while the repository's record of suspect backups is damaged. lost is when that record
+// was written, or zero if none is damaged. It may have been about any backup before then, so a later full backup ends the wait. A
+// deletion for space is allowed, because refusing it would prevent that backup.
 func requireEvidence(f Facts, lost time.Time) error {
 	isNewer := func(b pgbackrest.Backup) bool { return b.Full && b.Start.After(lost) }
-	if lost.IsZero() || f.Retention == 0 || slices.ContainsFunc(f.backups, isNewer) {
+	isForSpace := f.Retention == 0
+	if lost.IsZero() || isForSpace || slices.ContainsFunc(f.backups, isNewer) {
 		return nil
 	}
 	return errors.New("the repository's record of suspect backups is damaged; they expire after pgha backup now --full")

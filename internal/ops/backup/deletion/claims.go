@@ -18,7 +18,7 @@ import (
 // silentClaimTTL is how long an unreachable node counts as a reader.
 const silentClaimTTL = dates.Day
 
-// reader is a claim as a deleter of backups knows it.
+// reader is work on some node that may need backups, such as a restore, as that node has declared it in a claim.
 type reader struct {
 	api.Claim
 	// presumed is set if the node cannot confirm the claim or give it up.
@@ -36,10 +36,11 @@ func (r reader) describeUse() string {
 // needs reports whether the reader needs a backup or WAL from before a full backup. Labels sort in the order of their backups, and an
 // incremental label begins with that of its full backup.
 func (r reader) needs(before pgbackrest.Backup) bool {
-	return r.Reads && (r.Repo == 0 || r.Repo == before.Repo) && r.Backup < before.Label
+	readsRepo := r.Reads && (r.Repo == 0 || r.Repo == before.Repo) // 0 stands for all repositories
+	return readsRepo && r.Backup < before.Label
 }
 
-// listReaders returns the claims of all data nodes. The caller has declared its deletion.
+// listReaders returns the claims of all data nodes. The caller has claimed its deletion, so no reader can start afterwards.
 func (del *Deleter) listReaders(ctx context.Context) (out []reader) {
 	answers := del.n.PeerClaims(ctx)
 	answers[del.n.Config.Name] = node.Result[[]api.Claim]{Value: del.n.Claims()}
@@ -58,7 +59,7 @@ func (del *Deleter) listReaders(ctx context.Context) (out []reader) {
 // presumeClaims returns the likely claims of a node that did not list them.
 func (del *Deleter) presumeClaims(ctx context.Context, name string, err error) []api.Claim {
 	if refusal, ok := errors.AsType[*cluster.Error](err); ok && refusal.Code == cluster.CodeBadRequest {
-		return del.olderClaims(ctx, del.n, name)
+		return del.olderClaims(ctx, del.n, name) // its version of pgha does not know claims
 	}
 	v, _ := del.settings.Get()
 	return decidePresumed(name, del.n.Peers.LastReport(name).Claims, del.repos.NodeState(name).SilentFor, v.UsesLocalRepos())
@@ -73,7 +74,7 @@ func decidePresumed(name string, last []api.Claim, silentFor time.Duration, isLo
 	case isLocalRepo && silentFor >= repository.PeerSilenceTimeout:
 		return last
 	}
-	return []api.Claim{{Node: name, Reads: true}}
+	return []api.Claim{{Node: name, Reads: true}} // all backups of all repositories
 }
 
 // storedReaders returns the claim of an unfinished in-place restore, which outlasts its daemon. It needs all backups, because it may

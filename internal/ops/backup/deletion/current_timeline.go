@@ -16,9 +16,9 @@ const unknownTimeline = math.MaxUint32
 
 // lineage tells which backups lead to the current timeline.
 type lineage struct {
-	archive  string // of the running major version; "" if that has no backup
-	timeline uint32 // 0 stands for the newest
-	history  pgbackrest.Archive
+	archive  string             // of the running major version; "" if that has no backup
+	timeline uint32             // the primary's; 0, without a primary, stands for the newest
+	history  pgbackrest.Archive // where the timelines fork
 }
 
 // findLineage returns the lineage for the backups of one repository, whose suspects are marked as damaged. outlines has its archives.
@@ -39,11 +39,13 @@ func (del *Deleter) findLineage(
 	leader, _ := w.View.Member(w.View.Leader)
 	l.timeline, l.history = uint32(leader.Timeline), outlines[l.archive]
 	v, _ := del.settings.Get()
-	if _, known := l.history.Forks[l.timeline]; known || l.archive == "" || !v.UsesLocalRepos() || l.hasOwnFull(backups) {
+	_, hasHistory := l.history.Forks[l.timeline]
+	needsHistory := !hasHistory && l.archive != "" && !l.hasOwnFull(backups)
+	if !needsHistory || !v.UsesLocalRepos() {
 		return l
 	}
 	// WAL bypasses a full disk, so only the other repository may have the history.
-	otherRepo := settings.LocalRepoCount + 1 - backups[0].Repo
+	otherRepo := settings.LocalRepoCount + 1 - backups[0].Repo // 2 for 1, and 1 for 2
 	if v.Disks[otherRepo-1] == "" {
 		return l
 	}
@@ -77,7 +79,8 @@ func decideNeeded(backups []pgbackrest.Backup, l lineage) (labels []string) {
 	if l.hasOwnFull(current) {
 		return lastGood(slices.DeleteFunc(current, func(b pgbackrest.Backup) bool { return b.To.Timeline != l.timeline }))
 	}
-	// The fork may be anywhere. If a backup precedes it, so does the oldest one of the same timeline.
+	// Without its history, the current timeline may have forked from any other at any point. Keep the oldest good full backup of each
+	// timeline: if any backup precedes the fork, that one does.
 	seen := map[uint32]bool{}
 	for _, b := range current {
 		if isGoodFull(b) && !seen[b.To.Timeline] {

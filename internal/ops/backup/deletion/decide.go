@@ -22,8 +22,8 @@ const (
 	minGainDivisor = 4
 )
 
-// Facts is the input of [Decide]. A caller fills in the reasons that it has observed; the zero value of a reason deletes
-// nothing.
+// Facts is the input of [Decide]. A caller fills in the reasons for a deletion that it has observed; the zero value of a reason deletes
+// nothing. The [Deleter] fills in the unexported fields.
 type Facts struct {
 	// backups are those of one repository, in the order in which they were taken. Their dates may be in any order.
 	backups []pgbackrest.Backup
@@ -31,33 +31,36 @@ type Facts struct {
 	walBefore map[string]int64
 	// evidence tells of damage that a backup cannot notice.
 	evidence pgbackrest.Evidence
-	// lineage tells which of them can restore the current timeline.
+	// lineage tells which backups can restore the current timeline.
 	lineage lineage
-	// readers are the claims of all nodes. repoScratch and walScratch are this node's scratch claims on the two disks below.
-	readers                 []reader
-	RepoScratch, WalScratch []api.Claim
+	// readers are the claims of all nodes on backups.
+	readers []reader
 
-	// The first reason is age.
+	// RepoScratch and WALScratch are this node's scratch work on RepoDisk and WALDisk: work such as a restore check, which can be
+	// repeated and is therefore given up before a backup or WAL is deleted.
+	RepoScratch, WALScratch []api.Claim
+
+	// The first reason is age. Clock says whether Now can be trusted.
 	Retention time.Duration
 	Now       time.Time
 	Clock     clocks.Verdict
 
-	// The second is the space that the next backup lacks.
+	// The second is the number of bytes that the next backup lacks.
 	Shortfall int64
 
-	// The third is the disk of this node's repository. lastRepo is set on the primary if no other repository has more room.
+	// The third is the disk of this node's repository. LastRepo is set on the primary if no other repository has more room.
 	RepoDisk Pressure
 	LastRepo bool
 
-	// The fourth is the primary's unarchived WAL.
-	WalDisk Pressure
+	// The fourth is the primary's disk, with Backlog bytes of unarchived WAL.
+	WALDisk Pressure
 	Backlog uint64
 }
 
 // Pressure is the state of a disk without its temporary files, which vanish when their queries end or are cancelled.
 type Pressure struct {
 	diskuse.Space
-	LowFor time.Duration
+	LowFor time.Duration // how long the disk has been short of space
 }
 
 // Decision is the result of [Decide].
@@ -66,9 +69,9 @@ type Decision struct {
 	fulls []string
 	// early is set if the reason is space and not age.
 	early bool
-	// discardWAL suspends archiving, so that PostgreSQL deletes WAL that no repository has.
+	// DiscardWAL suspends archiving, so that PostgreSQL deletes WAL that no repository has.
 	DiscardWAL bool
-	// giveUp is scratch work that must end before anything is deleted.
+	// GiveUp is scratch work that must end before anything is deleted.
 	GiveUp *api.Claim
 	// keptFor is the work because of which backups stay that would otherwise be deleted.
 	keptFor *reader
@@ -82,28 +85,42 @@ func Decide(f Facts) Decision {
 		unread, keptFor := f.withoutRead(fulls, false)
 		return Decision{fulls: unread, keptFor: keptFor}
 	}
-	need, level := f.Shortfall, f.RepoDisk.Level()
-	isPressed := level == diskuse.AboutToFill || level == diskuse.Low && f.RepoDisk.LowFor >= spikeDuration
-	if isPressed {
+	return f.decideForSpace()
+}
+
+// decideForSpace frees space in the order of harm: first scratch work, then old backups, and last unarchived WAL.
+func (f Facts) decideForSpace() Decision {
+	repoDiskFills := f.RepoDisk.Level() == diskuse.AboutToFill
+	repoDiskStaysLow := f.RepoDisk.Level() == diskuse.Low && f.RepoDisk.LowFor >= spikeDuration
+	repoDiskNeedsSpace := repoDiskFills || repoDiskStaysLow
+	allReposFill := f.LastRepo && repoDiskFills
+	walDiskFills := f.backlogFillsDisk()
+	isUrgent := walDiskFills || repoDiskFills
+
+	need := f.Shortfall
+	if repoDiskNeedsSpace {
 		need = max(need, int64(f.RepoDisk.Reserve()/minGainDivisor))
 	}
-	walIsFull, reposAreFull := f.backlogFillsDisk(), f.LastRepo && level == diskuse.AboutToFill
-	isUrgent := walIsFull || level == diskuse.AboutToFill
 	fulls := f.freeing(need)
 	unread, keptFor := f.withoutRead(fulls, isUrgent)
+	hasRepoScratch := len(f.RepoScratch) > 0
+	diskCostsBackups := repoDiskNeedsSpace && len(fulls) > 0
+	// Deleting only the backups that no reader needs relieves a disk, but would not make the next backup fit.
+	deletionHelps := len(unread) > 0 && (keptFor == nil || repoDiskNeedsSpace)
+
 	switch {
-	case len(f.RepoScratch) > 0 && (reposAreFull || isPressed && len(fulls) > 0):
+	case hasRepoScratch && (allReposFill || diskCostsBackups):
 		return Decision{GiveUp: &f.RepoScratch[0]}
-	case len(f.RepoScratch) > 0 && len(fulls) > 0: // the next backup can wait for a restore
+	case hasRepoScratch && len(fulls) > 0: // only the next backup needs the space, and it can wait for the end of that work
 		return Decision{keptFor: &reader{Claim: f.RepoScratch[0]}}
-	case len(f.WalScratch) > 0 && walIsFull:
-		return Decision{GiveUp: &f.WalScratch[0]}
-	case len(unread) > 0 && (keptFor == nil || isPressed): // a part would not make the next backup fit
+	case len(f.WALScratch) > 0 && walDiskFills:
+		return Decision{GiveUp: &f.WALScratch[0]}
+	case deletionHelps:
 		return Decision{fulls: unread, early: true}
 	case keptFor != nil && keptFor.Scratch && isUrgent:
 		return Decision{GiveUp: &keptFor.Claim}
 	}
-	return Decision{DiscardWAL: walIsFull || reposAreFull, keptFor: keptFor}
+	return Decision{DiscardWAL: walDiskFills || allReposFill, keptFor: keptFor}
 }
 
 // withoutRead cuts a list of full backups at the first one that a reader needs, and returns that reader. It prefers one that cannot be
@@ -111,9 +128,12 @@ func Decide(f Facts) Decision {
 func (f Facts) withoutRead(fulls []string, isUrgent bool) (unread []string, keptFor *reader) {
 	all := slices.DeleteFunc(slices.Clone(f.backups), func(b pgbackrest.Backup) bool { return !b.Full })
 	for i, label := range fulls {
-		next := all[slices.IndexFunc(all, func(b pgbackrest.Backup) bool { return b.Label == label })+1] // the newest is never listed
+		index := slices.IndexFunc(all, func(b pgbackrest.Backup) bool { return b.Label == label })
+		next := all[index+1] // it exists, because fulls never has the newest
 		for _, r := range f.readers {
-			if r.needs(next) && !(r.presumed && isUrgent) && (keptFor == nil || !r.Scratch) {
+			isIgnored := r.presumed && isUrgent
+			isPreferred := keptFor == nil || !r.Scratch
+			if r.needs(next) && !isIgnored && isPreferred {
 				keptFor = &r
 			}
 		}
@@ -127,37 +147,43 @@ func (f Facts) withoutRead(fulls []string, isUrgent bool) (unread []string, kept
 // backlogFillsDisk reports whether unarchived WAL must go.
 func (f Facts) backlogFillsDisk() bool {
 	// A database that stops on a full disk is worse than lost WAL; a full backup closes the gap later.
-	walLacksRoom := f.WalDisk.Exceeds(diskuse.FullPercent) || f.WalDisk.Level() == diskuse.AboutToFill ||
-		f.WalDisk.Exceeds(diskuse.LowPercent) && f.WalDisk.LowFor >= spikeDuration
-	backlogMatters := f.Backlog >= f.WalDisk.Total/100*minBacklogPercent
-	return walLacksRoom && backlogMatters
+	isNearlyFull := f.WALDisk.Exceeds(diskuse.FullPercent) || f.WALDisk.Level() == diskuse.AboutToFill
+	staysLow := f.WALDisk.Exceeds(diskuse.LowPercent) && f.WALDisk.LowFor >= spikeDuration
+	backlogMatters := f.Backlog >= f.WALDisk.Total/100*minBacklogPercent
+	return (isNearlyFull || staysLow) && backlogMatters
 }
 
 // expired returns the full backups that precede the newest good one from before the retention period.
 func (f Facts) expired() (labels []string) {
-	if f.Retention == 0 || f.Clock.Suspect() || len(f.backups) == 0 || f.backups[len(f.backups)-1].Damaged {
+	if f.Retention == 0 || len(f.backups) == 0 {
+		return nil
+	}
+	if newest := f.backups[len(f.backups)-1]; newest.Damaged || f.Clock.Suspect() {
 		return nil
 	}
 	protected := f.protected()
-	var earlier []string
+	var dispensable []string // the full backups before b that may go if b covers the retention period
 	var latest time.Time
 	for i, b := range f.backups {
 		// A backup that is dated before its predecessor may be much younger than it seems.
-		if !b.Stop.Before(latest) && !b.Stop.After(f.Now) {
+		hasCredibleDate := !b.Stop.Before(latest) && !b.Stop.After(f.Now)
+		if hasCredibleDate {
 			latest = b.Stop
 			if isGoodFull(b) && f.age(i) > f.Retention {
-				labels = earlier
+				labels = dispensable
 			}
 		}
-		if b.Full && countGoodFulls(f.backups[i+1:]) >= minGoodFulls && !slices.Contains(protected, b.Label) {
-			earlier = append(earlier, b.Label)
+		hasSuccessors := countGoodFulls(f.backups[i+1:]) >= minGoodFulls
+		if b.Full && hasSuccessors && !slices.Contains(protected, b.Label) {
+			dispensable = append(dispensable, b.Label)
 		}
 	}
 	return labels
 }
 
-// age returns the proven age of a backup. Without a second clock, the daily backups since then are the proof: a step of the clock adds
-// only one interval between them, and one interval is deducted.
+// age returns the proven age of a backup. If no other member confirms the clock, a step of that clock could make every backup look old.
+// The age is then the sum of the intervals between the later backups, each limited to the normal one. A step adds at most one such
+// interval, so one is deducted.
 func (f Facts) age(index int) time.Duration {
 	latest := f.backups[index].Stop
 	byClock := f.Now.Sub(latest)
@@ -186,12 +212,12 @@ func (f Facts) freeing(need int64) (labels []string) {
 		if i == len(fulls)-1 || slices.Contains(protected, full.Label) {
 			continue
 		}
-		if len(labels) == i { // an earlier backup that stays would keep the WAL
+		if allEarlierGo := len(labels) == i; allEarlierGo { // an earlier backup that stays would keep the WAL
 			wal = f.walBefore[fulls[i+1].Label]
 		}
 		labels = append(labels, full.Label)
 		for _, b := range f.backups {
-			if b.Label == full.Label || slices.Contains(b.DependsOn, full.Label) {
+			if isOrNeeds(b, full.Label) {
 				files += b.StoredSize
 			}
 		}
@@ -202,7 +228,8 @@ func (f Facts) freeing(need int64) (labels []string) {
 	return nil
 }
 
-// protected returns the labels of the last good backups of the current timeline, and of any timeline: an undo may need those.
+// protected returns the labels of the last good backups of the current timeline, and of any timeline, because the undo of a restore may
+// need those.
 func (f Facts) protected() []string {
 	return append(decideNeeded(f.backups, f.lineage), lastGood(f.backups)...)
 }
@@ -220,6 +247,11 @@ func lastGood(backups []pgbackrest.Backup) []string {
 		}
 	}
 	return append([]string{full}, needed...)
+}
+
+// isOrNeeds reports whether b is deleted together with the backup that has the label.
+func isOrNeeds(b pgbackrest.Backup, label string) bool {
+	return b.Label == label || slices.Contains(b.DependsOn, label)
 }
 
 func isGoodFull(b pgbackrest.Backup) bool { return b.Full && !b.Damaged }

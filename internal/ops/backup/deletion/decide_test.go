@@ -88,11 +88,11 @@ func TestDecideDeletionForSpace(t *testing.T) {
 		{"a backup goes before WAL", "F1 F2", facts{RepoDisk: disk(3, 0), LastRepo: true}, "F1"},
 		{"WAL goes before the last good backup", "F1 f2", facts{RepoDisk: disk(3, 0), LastRepo: true}, "WAL"},
 		{"another repository has room", "F1", facts{RepoDisk: disk(3, time.Hour)}, ""},
-		{"a backlog with room", "", facts{WalDisk: disk(16, time.Hour), Backlog: 20 * backuptest.GB}, ""},
-		{"a backlog and a spike", "", facts{WalDisk: disk(14, time.Minute), Backlog: 20 * backuptest.GB}, ""},
-		{"a lasting backlog", "", facts{WalDisk: disk(14, time.Hour), Backlog: 20 * backuptest.GB}, "WAL"},
-		{"a backlog fills the disk", "", facts{WalDisk: disk(7, 0), Backlog: 20 * backuptest.GB}, "WAL"},
-		{"something else fills it", "", facts{WalDisk: disk(2, time.Hour), Backlog: backuptest.GB}, ""},
+		{"a backlog with room", "", facts{WALDisk: disk(16, time.Hour), Backlog: 20 * backuptest.GB}, ""},
+		{"a backlog and a spike", "", facts{WALDisk: disk(14, time.Minute), Backlog: 20 * backuptest.GB}, ""},
+		{"a lasting backlog", "", facts{WALDisk: disk(14, time.Hour), Backlog: 20 * backuptest.GB}, "WAL"},
+		{"a backlog fills the disk", "", facts{WALDisk: disk(7, 0), Backlog: 20 * backuptest.GB}, "WAL"},
+		{"something else fills it", "", facts{WALDisk: disk(2, time.Hour), Backlog: backuptest.GB}, ""},
 		{"the disk cannot be read", "F1 F2", facts{Backlog: 20 * backuptest.GB, LastRepo: true}, ""},
 	} {
 		tc.facts.backups = backuptest.ParseBackups(tc.backups)

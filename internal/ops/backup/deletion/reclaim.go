@@ -8,7 +8,8 @@ import (
 	"pgha/internal/ops/backup/repository"
 )
 
-// ReclaimSpace offers this node's backups to [Decide], and reports whether it deleted any or gave up work.
+// ReclaimSpace offers this node's backups to [Decide], and reports whether it deleted any or gave up work. observe returns the present
+// state of the disks.
 func (del *Deleter) ReclaimSpace(ctx context.Context, observe func() Facts) bool {
 	engine, repo := del.repos.Engine()
 	if engine == nil {

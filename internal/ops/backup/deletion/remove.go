@@ -10,7 +10,6 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/diskuse"
-	"pgha/internal/ops/backup/dates"
 	"pgha/internal/ops/backup/repository"
 	"pgha/internal/ops/integrity"
 	"pgha/internal/pg/pgbackrest"
@@ -20,15 +19,16 @@ import (
 func (del *Deleter) withBackups(f Facts, backups []pgbackrest.Backup) Facts {
 	w := del.n.World()
 	f.backups, f.evidence = backups, integrity.BackupEvidence(w)
-	// A deletion is final, so until a check passes, the backups that no check has read yet replace no older one either.
+	// After a failed restore check, all backups since the last passed check count as suspect here, so that none of them replaces an
+	// older one. A deletion is final.
 	if b := w.Backups; b != nil && b.Check != nil && b.Check.Damaged {
 		f.evidence = append(f.evidence, pgbackrest.SuspectPeriod(pgbackrest.FailedCheck, "", b.Check.Whole()))
 	}
 	return f
 }
 
-// MeasureWAL returns [Facts.walBefore] for a repository in a directory. Sizes that are too small would delete more backups than
-// necessary, so none is deleted after an error.
+// MeasureWAL returns the size of the archived WAL that precedes each full backup, by label, or nil for object storage. Sizes that are too
+// small would delete more backups than necessary, so none is deleted after an error.
 func (del *Deleter) MeasureWAL(backups []pgbackrest.Backup) (map[string]int64, error) {
 	dir, ok := del.repos.Dir()
 	if !ok {
@@ -37,12 +37,13 @@ func (del *Deleter) MeasureWAL(backups []pgbackrest.Backup) (map[string]int64, e
 	sizes := map[string]int64{}
 	for i, first := range backups {
 		if i > 0 && backups[i-1].Archive == first.Archive {
-			continue
+			continue // each major version has one archive, which is measured at its first backup
 		}
 		archive := filepath.Join(dir, del.n.State.ClusterID, "archive", pgbackrest.Stanza, first.Archive)
 		err := diskuse.VisitFiles(archive, func(path string, size uint64) {
 			for _, b := range backups[i:] {
-				if b.Full && (b.Archive != first.Archive || filepath.Base(path) < b.From.String()) {
+				precedesBackup := b.Archive != first.Archive || filepath.Base(path) < b.From.String()
+				if b.Full && precedesBackup {
 					sizes[b.Label] += int64(size)
 				}
 			}
@@ -54,39 +55,9 @@ func (del *Deleter) MeasureWAL(backups []pgbackrest.Backup) (map[string]int64, e
 	return sizes, nil
 }
 
-// retention is the result of [Deleter.ApplyRetention].
-type retention struct {
-	Listed, Remaining []pgbackrest.Backup // before and after the deletion
-	Failure           error               // why expired backups are still there
-}
-
-// ApplyRetention deletes the expired backups of a repository. An error means that the backups could not be listed.
-func (del *Deleter) ApplyRetention(ctx context.Context, engine repository.Engine, repo int) (retention, error) {
-	del.deleteMu.Lock()
-	defer del.deleteMu.Unlock()
-	info, err := repository.ReadInfo(ctx, engine, repo)
-	if err != nil {
-		return retention{}, err
-	}
-	remaining, failure := del.expire(ctx, engine, info.Backups)
-	return retention{Listed: info.Backups, Remaining: remaining, Failure: failure}, nil
-}
-
-// expire applies the retention to the backups of a repository, and returns those that remain.
-func (del *Deleter) expire(ctx context.Context, engine repository.Engine, backups []pgbackrest.Backup) ([]pgbackrest.Backup, error) {
-	v, _ := del.settings.Get()
-	f := Facts{Retention: time.Duration(v.Settings.RetentionDays()) * dates.Day}
-	survey := dates.ReadClocks(ctx, del.n)
-	f.Now, f.Clock = survey.Times[del.n.Config.Name], survey.Decide(del.n.Config.Name) // the verdict is about this very reading
-	d, remaining, err := del.applyDeletion(ctx, engine, backups, func() Facts { return f })
-	if d.keptFor != nil {
-		del.n.Event(api.EventOperation, del.n.Config.Name, api.ActorPgha, "expired backups are kept, because %s", d.keptFor.describeUse())
-	}
-	return remaining, err
-}
-
-// applyDeletion offers the backups of a repository to [Decide], deletes those that it chooses, and returns the others. The caller
-// has held deleteMu since it listed them. observe is called again after the slow inquiries, which can outlast a spike.
+// applyDeletion offers the backups of a repository to [Decide], deletes those that it chooses, and returns the others. The caller has
+// held deleteMu since it listed them. If a deletion is due, slow checks follow. observe is then called again, because the disk may have
+// recovered meanwhile.
 func (del *Deleter) applyDeletion(
 	ctx context.Context, engine repository.Engine, backups []pgbackrest.Backup, observe func() Facts,
 ) (d Decision, remaining []pgbackrest.Backup, err error) {
@@ -125,12 +96,10 @@ func (del *Deleter) removeBackups(
 			}
 		}
 		deleted = append(deleted, label)
-		remaining = slices.DeleteFunc(remaining, func(b pgbackrest.Backup) bool {
-			return b.Label == label || slices.Contains(b.DependsOn, label)
-		})
+		remaining = slices.DeleteFunc(remaining, func(b pgbackrest.Backup) bool { return isOrNeeds(b, label) })
 	}
 	switch labels := strings.Join(deleted, ", "); {
-	case len(deleted) == 0:
+	case len(deleted) == 0: // nothing to report
 	case d.early:
 		from := repository.ToAPIBackup(remaining[0]).RestorableFrom()
 		del.narrowWindow(ctx, from)

@@ -14,14 +14,16 @@ import (
 )
 
 // ClaimRoom makes room for the next backup and claims it. It also returns the earlier backups.
-func (del *Deleter) ClaimRoom(ctx context.Context, engine repository.Engine, repo int, size int64, full bool) ([]pgbackrest.Backup, *node.Claim, error) {
+func (del *Deleter) ClaimRoom(
+	ctx context.Context, engine repository.Engine, repo int, databaseSize int64, full bool,
+) ([]pgbackrest.Backup, *node.Claim, error) {
 	del.deleteMu.Lock()
 	defer del.deleteMu.Unlock()
 	info, err := repository.ReadInfo(ctx, engine, repo)
 	if err != nil {
 		return nil, nil, err
 	}
-	need := SpaceForBackup(size, info.Backups, full)
+	need := SpaceForBackup(databaseSize, info.Backups, full)
 	_, err = del.planRoom(info.Backups, need, func(f Facts) (Decision, error) {
 		d, _, err := del.applyDeletion(ctx, engine, info.Backups, func() Facts { return f })
 		return d, err
@@ -39,20 +41,21 @@ func (del *Deleter) PredictRoom(backups []pgbackrest.Backup, databaseSize int64)
 	return d.fulls, err
 }
 
-// planRoom asks choose what to delete so that the repository has need bytes free. If only temporary files are in the way, it fails.
+// planRoom asks choose what to delete so that the repository has need bytes free, and fails if that is not possible. No backup is deleted
+// to make up for the temporary files of queries, which soon vanish.
 func (del *Deleter) planRoom(backups []pgbackrest.Backup, need int64, choose func(Facts) (Decision, error)) (Decision, error) {
 	dir, _ := del.repos.Dir()
-	copies := slices.DeleteFunc(del.ScratchOnRepoDisk(), func(c api.Claim) bool { return !c.Reads })
+	restoredCopies := slices.DeleteFunc(del.ScratchOnRepoDisk(), func(c api.Claim) bool { return !c.Reads })
 	temporary := int64(diskuse.ListTemporary(del.n.Config.Postgres.DataDir, dir).Total())
 	free := del.repos.FreeSpace()
 	if free < 0 || free >= need {
-		return Decision{}, nil
+		return Decision{}, nil // the backup fits, or the free space is unknown
 	}
 	walBefore, err := del.MeasureWAL(backups)
 	if err != nil {
 		return Decision{}, err
 	}
-	f := Facts{Shortfall: need - free - temporary, walBefore: walBefore, RepoScratch: copies}
+	f := Facts{Shortfall: need - free - temporary, walBefore: walBefore, RepoScratch: restoredCopies}
 	d, err := choose(del.withBackups(f, backups))
 	switch {
 	case err != nil, len(d.fulls) > 0:
@@ -88,6 +91,7 @@ func SpaceForBackup(databaseSize int64, backups []pgbackrest.Backup, full bool) 
 	return largest + largest/100*15
 }
 
+// NoSpaceError refuses a backup that needs more bytes than are free.
 func NoSpaceError(need, free int64) error {
 	return cluster.Errorf(cluster.CodeConflict, "the backup needs about %s, but only %s is free: "+
 		"free up space or shorten the retention",

@@ -31,6 +31,6 @@ func (del *Deleter) RemoveUnfinished(ctx context.Context, engine repository.Engi
 
 // decideUnfinished requires two signs that a backup never finished: it has no manifest, and no listed backup is or needs it.
 func decideUnfinished(label string, manifestErr error, listed []pgbackrest.Backup) bool {
-	return errors.Is(manifestErr, os.ErrNotExist) &&
-		!slices.ContainsFunc(listed, func(b pgbackrest.Backup) bool { return b.Label == label || slices.Contains(b.DependsOn, label) })
+	isNeeded := slices.ContainsFunc(listed, func(b pgbackrest.Backup) bool { return isOrNeeds(b, label) })
+	return errors.Is(manifestErr, os.ErrNotExist) && !isNeeded
 }

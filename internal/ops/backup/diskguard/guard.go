@@ -14,17 +14,19 @@ import (
 	"pgha/internal/ops/backup/settings"
 )
 
-// watch is the state of [Guard.Job]. Its times are monotonic.
+// watch is what [Guard.Job] remembers between its runs. Its times are monotonic.
 type watch struct {
 	repoLow, walLow stopwatch
-	listedAt        time.Time // when the backups were last considered for deletion
-	listedLevel     diskuse.Level
-	resumeAt        time.Time // of the next attempt
+	// listedAt is when the backups were last considered for deletion, and listedLevel the best level of their disk since then.
+	listedAt    time.Time
+	listedLevel diskuse.Level
+	resumeAt    time.Time // of the next attempt to resume archiving
 }
 
 // stopwatch measures how long a state has lasted.
 type stopwatch struct{ since time.Time }
 
+// observe records whether the state holds now, and returns how long it has held without interruption.
 func (s *stopwatch) observe(holds bool) time.Duration {
 	if !holds {
 		s.since = time.Time{}
@@ -34,8 +36,8 @@ func (s *stopwatch) observe(holds bool) time.Duration {
 	return time.Since(s.since)
 }
 
-// Job keeps backups and unarchived WAL from filling this node's disks, and resumes archiving when the pressure has ended. It
-// never waits for a backup.
+// Job keeps backups and unarchived WAL from filling this node's disks, and resumes archiving when the pressure has ended. It never waits
+// for a backup. It also turns the default backups off if the operator has configured another archiver.
 func (g *Guard) Job() schedule.Job {
 	var w watch
 	return schedule.Job{
@@ -50,7 +52,7 @@ func (g *Guard) Job() schedule.Job {
 			case g.settings.ConflictsWithArchiver() && g.n.AdmitsWriters():
 				g.settings.DisableDefaultBackups(ctx, v, rev)
 			case v.On:
-				g.guardDisks(ctx, &w, v, rev)
+				g.guardDisks(ctx, &w, v, rev, func() deletion.Facts { return g.observeDisks(&w, v, g.n.AdmitsWriters()) })
 			}
 			return nil
 		},
@@ -58,43 +60,43 @@ func (g *Guard) Job() schedule.Job {
 	}
 }
 
-func (g *Guard) guardDisks(ctx context.Context, w *watch, v settings.Stored, rev int64) {
-	f := g.observeDisks(w, v, g.n.AdmitsWriters())
+// guardDisks takes at most one step to free a disk or to resume archiving. observe measures the disks.
+func (g *Guard) guardDisks(ctx context.Context, w *watch, v settings.Stored, rev int64, observe func() deletion.Facts) {
+	f := observe()
 	level := f.RepoDisk.Level()
 	w.listedLevel = min(w.listedLevel, level)
-	// Without a recent state no backup is deleted. If the quorum then returns, WAL must not be discarded in their place.
-	isLastChance := !v.Paused && deletion.Decide(f).DiscardWAL && deletion.RequireRecentState(g.n.World()) == nil
-	if level != diskuse.Roomy && (isLastChance || level > w.listedLevel || time.Since(w.listedAt) >= repository.RescanInterval) {
-		if g.deleter.ReclaimSpace(ctx, func() deletion.Facts { return g.observeDisks(w, v, g.n.AdmitsWriters()) }) {
+	// WAL may be discarded only by a run that has first offered the backups for deletion. That needs a recent cluster state, without
+	// which no backup is deleted. If the quorum returns during this run, the next one considers the backups.
+	mayDiscardWAL := !v.Paused && deletion.Decide(f).DiscardWAL && deletion.RequireRecentState(g.n.World()) == nil
+	hasWorsened := level > w.listedLevel
+	listIsOld := time.Since(w.listedAt) >= repository.RescanInterval
+	if level != diskuse.Roomy && (mayDiscardWAL || hasWorsened || listIsOld) {
+		if g.deleter.ReclaimSpace(ctx, observe) {
 			return
 		}
 		w.listedAt, w.listedLevel = time.Now(), level
-		f = g.observeDisks(w, v, g.n.AdmitsWriters())
+		f = observe()
 	}
-	switch d := deletion.Decide(f); {
+	d := deletion.Decide(f)
+	mayResume := v.Paused && !d.DiscardWAL && hasRoomToResume(f)
+	switch {
 	case d.GiveUp != nil:
 		g.n.GiveUp(ctx, *d.GiveUp)
-	case !g.n.AdmitsWriters():
-	case d.DiscardWAL && !v.Paused && !isLastChance: // the backups have not been considered yet
-	case d.DiscardWAL && !v.Paused:
+	case !g.n.AdmitsWriters(): // only the primary suspends and resumes archiving
+	case d.DiscardWAL && mayDiscardWAL:
 		w.resumeAt = time.Now().Add(repository.RoomDelay)
 		g.pauseArchiving(ctx, v, rev, f)
-	case !d.DiscardWAL && v.Paused && hasRoomToResume(f) && time.Now().After(w.resumeAt):
+	case mayResume && time.Now().After(w.resumeAt):
 		g.TryResumeArchiving(ctx, v, rev)
 		w.resumeAt = time.Now().Add(repository.RoomDelay)
 	}
-}
-
-// hasRoomToResume requires a margin above the reserve, because each suspension costs a full backup.
-func hasRoomToResume(f deletion.Facts) bool {
-	return !f.LastRepo || f.RepoDisk.Level() == diskuse.Roomy || f.RepoDisk.Free >= f.RepoDisk.Reserve()*3/2
 }
 
 // observeDisks measures the disks of this node's repository and, on the primary, of its WAL.
 func (g *Guard) observeDisks(w *watch, v settings.Stored, admitsWriters bool) (f deletion.Facts) {
 	self, dataDir := g.n.Config.Name, g.n.Config.Postgres.DataDir
 	// The claims come first: work that ends after the measurement must not leave its files in it without a claim.
-	f.RepoScratch, f.WalScratch = g.deleter.ScratchOnRepoDisk(), g.n.ScratchOn(filepath.Join(dataDir, "pg_wal"))
+	f.RepoScratch, f.WALScratch = g.deleter.ScratchOnRepoDisk(), g.n.ScratchOn(filepath.Join(dataDir, "pg_wal"))
 	if v.UsesLocalRepos() {
 		if v.RepoNumber(self) > 0 {
 			f.RepoDisk.Space = diskuse.MeasureLasting(repository.LocalDir(g.n), dataDir)
@@ -103,13 +105,13 @@ func (g *Guard) observeDisks(w *watch, v settings.Stored, admitsWriters bool) (f
 		f.LastRepo = admitsWriters && !g.repos.LacksRoom(v, self)
 	}
 	if admitsWriters {
-		f.WalDisk.Space = diskuse.MeasureLasting(filepath.Join(dataDir, "pg_wal"), dataDir)
+		f.WALDisk.Space = diskuse.MeasureLasting(filepath.Join(dataDir, "pg_wal"), dataDir)
 		if r, err := archiving.Backlog(dataDir); err == nil {
 			f.Backlog = uint64(r.Waiting) * archiving.SegmentSize(dataDir)
 		}
 	}
 	f.RepoDisk.LowFor = w.repoLow.observe(f.RepoDisk.Level() != diskuse.Roomy)
 	// On a large disk that is always this full, the time counts from when WAL began to wait.
-	f.WalDisk.LowFor = w.walLow.observe(f.WalDisk.Exceeds(diskuse.LowPercent) && f.Backlog > 0)
+	f.WALDisk.LowFor = w.walLow.observe(f.WALDisk.Exceeds(diskuse.LowPercent) && f.Backlog > 0)
 	return f
 }

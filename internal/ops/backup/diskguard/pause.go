@@ -18,7 +18,7 @@ import (
 func (g *Guard) pauseArchiving(ctx context.Context, v settings.Stored, rev int64, f deletion.Facts) {
 	cause, end := "unarchived WAL has nearly filled the disk", "the repository is reachable"
 	if f.LastRepo && f.RepoDisk.Level() == diskuse.AboutToFill {
-		cause, end = "no disk has room for backups", config.FormatBytes(f.RepoDisk.Reserve()*3/2)+" are free"
+		cause, end = "no disk has room for backups", config.FormatBytes(freeToResume(f.RepoDisk.Space))+" are free"
 	}
 	archived := g.n.World().Backups.With(g.archiver.Report(true), dates.Now(g.n))
 	v.Paused = true
@@ -26,11 +26,11 @@ func (g *Guard) pauseArchiving(ctx context.Context, v settings.Stored, rev int64
 		g.n.Log.Warn("unarchived WAL is filling the disk, but archiving cannot be paused", "err", err)
 		return
 	}
-	if w := g.n.World().Backups; w != nil {
-		status := *w
+	if published := g.n.World().Backups; published != nil {
+		status := *published
 		status.Paused = true
 		if archived != nil && !archived.To.IsZero() {
-			status.Limit = archived.To.Add(time.Second)
+			status.Limit = archived.To.Add(time.Second) // the recovery window ends with the last archived WAL
 		}
 		g.settings.TryPublishStatus(ctx, status)
 	}
@@ -40,11 +40,7 @@ func (g *Guard) pauseArchiving(ctx context.Context, v settings.Stored, rev int64
 
 // TryResumeArchiving resumes archiving if the repository is usable again.
 func (g *Guard) TryResumeArchiving(ctx context.Context, v settings.Stored, rev int64) {
-	if v.UsesLocalRepos() {
-		if !slices.ContainsFunc(v.RepoNodes(), func(name string) bool { return g.repos.NodeState(name).SilentFor < repository.PeerSilenceTimeout }) {
-			return
-		}
-	} else if _, err := g.repos.Runner(g.n.Paths.BackupConf()).Fingerprint(ctx, repository.External); err != nil {
+	if !g.isRepoReachable(ctx, v) {
 		return
 	}
 	v.Paused, v.Since = false, dates.Now(g.n).UTC().Truncate(time.Second)
@@ -56,3 +52,21 @@ func (g *Guard) TryResumeArchiving(ctx context.Context, v settings.Stored, rev i
 	g.n.Event(api.EventFault, g.n.Config.Name, api.ActorPgha,
 		"the backup repository is usable again: WAL archiving has resumed, and a full backup follows")
 }
+
+// isRepoReachable reports whether the external repository, or at least one local repository, answers.
+func (g *Guard) isRepoReachable(ctx context.Context, v settings.Stored) bool {
+	if v.UsesLocalRepos() {
+		answers := func(name string) bool { return g.repos.NodeState(name).SilentFor < repository.PeerSilenceTimeout }
+		return slices.ContainsFunc(v.RepoNodes(), answers)
+	}
+	_, err := g.repos.Runner(g.n.Paths.BackupConf()).Fingerprint(ctx, repository.External)
+	return err == nil
+}
+
+// hasRoomToResume reports whether some repository has enough room for archiving to resume.
+func hasRoomToResume(f deletion.Facts) bool {
+	return !f.LastRepo || f.RepoDisk.Level() == diskuse.Roomy || f.RepoDisk.Free >= freeToResume(f.RepoDisk.Space)
+}
+
+// freeToResume returns the free bytes with which archiving resumes. They exceed the reserve, because each suspension costs a full backup.
+func freeToResume(disk diskuse.Space) uint64 { return disk.Reserve() * 3 / 2 }

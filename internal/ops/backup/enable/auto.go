@@ -30,10 +30,13 @@ type autoEnableState struct {
 
 // decideAutoEnable reports whether to enable the default backups. They start as soon as a second node can hold a copy.
 func decideAutoEnable(s autoEnableState, now time.Time) bool {
-	return s.pending && s.joined >= settings.LocalRepoCount && s.synced && now.Sub(s.attempts.lastAttempt) >= scheduler.RetryDelay(s.attempts.consecutiveFailures)
+	hasSecondNode := s.joined >= settings.LocalRepoCount && s.synced
+	mayRetry := now.Sub(s.attempts.lastAttempt) >= scheduler.RetryDelay(s.attempts.consecutiveFailures)
+	return s.pending && hasSecondNode && mayRetry
 }
 
-// AutoEnableJob applies until backups are configured for the first time.
+// AutoEnableJob turns on the default backups, which use the local repositories, if pgha init has requested them. It runs until backups
+// are configured for the first time.
 func (e *Enabler) AutoEnableJob(runner *ops.Runner) schedule.Job {
 	var attempts autoEnableAttempts
 	return schedule.Job{
@@ -53,10 +56,14 @@ func (e *Enabler) autoEnable(ctx context.Context, runner *ops.Runner, attempts *
 		return
 	}
 	if w.Backups == nil && e.n.State.Backups {
-		e.settings.TryPublishStatus(ctx, api.Backups{Awaited: true}) // the primary may change before they start
+		e.settings.TryPublishStatus(ctx, api.Backups{Awaited: true}) // only this node knows of the request, and the primary may change
 		return
 	}
-	s := autoEnableState{pending: e.settings.IsAutoEnablePending(), synced: w.Settings.Async || len(w.View.Sync.Standbys) > 0, attempts: *attempts}
+	s := autoEnableState{
+		pending:  e.settings.IsAutoEnablePending(),
+		synced:   w.Settings.Async || len(w.View.Sync.Standbys) > 0,
+		attempts: *attempts,
+	}
 	for _, member := range w.PromotableNodes() {
 		if member.State != cluster.StateJoining {
 			s.joined++
@@ -73,6 +80,7 @@ func (e *Enabler) autoEnable(ctx context.Context, runner *ops.Runner, attempts *
 	attempts.lastAttempt = time.Now()
 	attempts.consecutiveFailures++
 	if err != nil && ctx.Err() == nil && !e.settings.IsSet() {
-		e.settings.TryPublishStatus(ctx, api.Backups{Awaited: true, Problem: strings.Join(strings.Fields(err.Error()), " ")})
+		oneLine := strings.Join(strings.Fields(err.Error()), " ")
+		e.settings.TryPublishStatus(ctx, api.Backups{Awaited: true, Problem: oneLine})
 	}
 }

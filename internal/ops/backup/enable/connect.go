@@ -39,23 +39,23 @@ type ConnectResponse struct {
 
 // connectFromAllNodes runs [ConnectTask] on all data nodes, first on the primary, which initializes the repository. All must
 // reach the same repository: a mount may be missing on a node. It returns the other reachable nodes.
-func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o change) (reachable []cluster.Member, err error) {
-	req := ConnectRequest{Settings: o.next.Settings, Secrets: o.next.Secrets, Create: !o.keyOnly}
-	if o.keyOnly {
-		r.Report("%s: testing the key", o.primary.Name)
+func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, c change) (reachable []cluster.Member, err error) {
+	req := ConnectRequest{Settings: c.next.Settings, Secrets: c.next.Secrets, Create: !c.keyOnly}
+	if c.keyOnly {
+		r.Report("%s: testing the key", c.primary.Name)
 	} else {
-		r.Report("%s: preparing to keep backups %s", o.primary.Name, o.next.DescribeLocation())
+		r.Report("%s: preparing to keep backups %s", c.primary.Name, c.next.DescribeLocation())
 	}
-	first, err := ConnectTask.RunOn(ctx, n, o.primary, req)
+	first, err := ConnectTask.RunOn(ctx, n, c.primary, req)
 	var refusal *cluster.Error
 	if errors.As(err, &refusal) { // only the refusal's own message reaches the user
-		return nil, cluster.Errorf(refusal.Code, "%s: %s", o.primary.Name, refusal.Message)
+		return nil, cluster.Errorf(refusal.Code, "%s: %s", c.primary.Name, refusal.Message)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", o.primary.Name, err)
+		return nil, fmt.Errorf("%s: %w", c.primary.Name, err)
 	}
 	req.Create = false
-	for _, m := range o.others {
+	for _, m := range c.others {
 		r.Report("%s: checking the repository", m.Name)
 		got, err := ConnectTask.RunOn(ctx, n, m, req)
 		switch {
@@ -68,7 +68,7 @@ func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o change
 		case got.Mark != first.Mark:
 			return nil, cluster.Errorf(cluster.CodeConflict,
 				"%s and %s do not reach the same repository at %s: mount the same directory on both, then repeat",
-				o.primary.Name, m.Name, o.next.Settings.Store)
+				c.primary.Name, m.Name, c.next.Settings.Store)
 		default:
 			reachable = append(reachable, m)
 		}
@@ -99,7 +99,7 @@ func (e *Enabler) ConnectRepo(ctx context.Context, req ConnectRequest) (out Conn
 	}
 	key := req.Secrets.Key
 	if key.IsIdentity() {
-		if err := e.repos.RenewSAS(ctx, repository.SASScope{req.Settings.Store, key}); err != nil {
+		if err := e.repos.RenewSAS(ctx, repository.SASScope{Store: req.Settings.Store, Key: key}); err != nil {
 			return out, cluster.Errorf(cluster.CodeConflict, "%s", err)
 		}
 		e.n.Wake() // the SAS in use may have been revoked
@@ -112,7 +112,7 @@ func (e *Enabler) ConnectRepo(ctx context.Context, req ConnectRequest) (out Conn
 	defer func() { err = errors.Join(err, os.Remove(path)) }()
 	r := e.repos.Runner(path)
 	if err := r.Ping(ctx, repo); err != nil {
-		return out, repository.ToRefusal(key.ExplainRejection(err)) // the next steps would take minutes to fail
+		return out, repository.ToRefusal(key.ExplainRejection(err)) // without this quick test, the next steps would take minutes to fail
 	}
 	if req.Create {
 		if err := e.repos.CreateStanza(ctx, r); err != nil {

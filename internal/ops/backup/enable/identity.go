@@ -27,10 +27,11 @@ func checkIdentitySupport(ctx context.Context, n *node.Node, before, next settin
 	return nil
 }
 
-// decideIdentitySupport judges m's result of [IdentitySupportTask]. inUse says that the cluster already uses an identity.
+// decideIdentitySupport judges m's result of [IdentitySupportTask]. A member that does not answer is tolerated if it is a witness, or if
+// the cluster already uses an identity (inUse).
 func decideIdentitySupport(m cluster.Member, result error, inUse bool) error {
 	switch {
-	case result == nil:
+	case result == nil: // it supports them
 	case errors.Is(result, reasons.UnknownTask):
 		return cluster.Errorf(cluster.CodeConflict, "%s runs an older pgha that cannot use a managed identity: run pgha upgrade first", m.Name)
 	case !inUse && m.Role == cluster.RoleData:

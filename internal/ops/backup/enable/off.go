@@ -8,6 +8,7 @@ import (
 	"pgha/internal/ops"
 )
 
+// PlanDisable describes what pgha backup off would do.
 func (e *Enabler) PlanDisable(_ context.Context, n *node.Node, _ node.None) (api.Plan, error) {
 	v, _ := e.settings.Get()
 	if !v.On {
@@ -33,7 +34,7 @@ func (e *Enabler) Disable(ctx context.Context, n *node.Node, r *ops.Run, _ node.
 		r.Report("backups are already off")
 		return none, nil
 	}
-	if !v.On {
+	if !v.On { // storing any settings cancels the pending default backups
 		if err := e.settings.Put(ctx, v, rev); err != nil {
 			return none, err
 		}

@@ -17,16 +17,15 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// change is the change that pgha backup on will make, and the nodes involved.
+// change is what pgha backup on will do, and the nodes involved.
 type change struct {
-	next      settings.Stored
-	unchanged bool
-	keyOnly   bool // no primary is serving, and only the access key changes
-	before    settings.Stored
-	probe     probeLevel
-	rev       int64
-	primary   cluster.Member   // with keyOnly, this node
-	others    []cluster.Member // the other data nodes
+	before, next settings.Stored
+	rev          int64            // of before, in etcd
+	unchanged    bool             // next equals before
+	keyOnly      bool             // no primary is serving, and only the access key changes
+	probe        probeLevel       // the test that the repository must pass first
+	primary      cluster.Member   // with keyOnly, this node
+	others       []cluster.Member // the other data nodes
 }
 
 // decideChangeAllowed refuses a change of the backup settings while a restore overwrites the database. The restore needs the
@@ -39,6 +38,7 @@ func decideChangeAllowed(w node.World) error {
 		"then repeat", w.Restoring.What, w.Restoring.GoOn)
 }
 
+// preflight works out the change for a request, and refuses it if the cluster cannot apply it now. It changes nothing.
 func (e *Enabler) preflight(ctx context.Context, n *node.Node, req api.BackupOnRequest) (out change, err error) {
 	before, rev, err := e.settings.Fetch(ctx)
 	if err != nil {
@@ -58,10 +58,10 @@ func (e *Enabler) preflight(ctx context.Context, n *node.Node, req api.BackupOnR
 	if err := checkIdentitySupport(ctx, n, before, out.next); err != nil {
 		return out, err
 	}
-	// A restore that stopped on a rejected key needs a new key.
-	keyOnly := isKeyChangeOnly(before, out.next)
+	// A new key is accepted even during a restore, which may have stopped because the old key was rejected.
+	changesOnlyKey := isKeyChangeOnly(before, out.next)
 	refusal := decideChangeAllowed(n.World())
-	if refusal != nil && !keyOnly {
+	if refusal != nil && !changesOnlyKey {
 		return out, refusal
 	}
 	if out.next.Settings.Store == "" {
@@ -69,8 +69,9 @@ func (e *Enabler) preflight(ctx context.Context, n *node.Node, req api.BackupOnR
 			out.next, out.unchanged = placed, false
 		}
 	}
-	h, _, err := switchover.Observe(ctx, n)
-	out.keyOnly = keyOnly && (refusal != nil || err != nil || h.Leader == "")
+	observed, _, err := switchover.Observe(ctx, n)
+	hasServingPrimary := refusal == nil && err == nil && observed.Leader != ""
+	out.keyOnly = changesOnlyKey && !hasServingPrimary
 	if out.keyOnly {
 		out.primary, err = n.Member(n.Config.Name)
 		out.others = e.dataNodesExcept(n.Config.Name)
@@ -80,8 +81,8 @@ func (e *Enabler) preflight(ctx context.Context, n *node.Node, req api.BackupOnR
 		return out, err
 	}
 	var a archiveSettings
-	if h.Leader != "" {
-		out.primary, err = n.Member(h.Leader)
+	if observed.Leader != "" {
+		out.primary, err = n.Member(observed.Leader)
 		if err != nil {
 			return out, err
 		}
@@ -89,8 +90,8 @@ func (e *Enabler) preflight(ctx context.Context, n *node.Node, req api.BackupOnR
 			return out, err
 		}
 	}
-	out.others, out.probe = e.dataNodesExcept(h.Leader), decideProbeLevel(before, out.next)
-	return out, decideEnable(h.Leader, a, n.Paths.BackupConf())
+	out.others, out.probe = e.dataNodesExcept(observed.Leader), decideProbeLevel(before, out.next)
+	return out, decideEnable(observed.Leader, a, n.Paths.BackupConf())
 }
 
 // preflightAndProbe tests the requested repository and returns the change to store. It changes no setting.
@@ -107,12 +108,13 @@ func (e *Enabler) preflightAndProbe(ctx context.Context, n *node.Node, r *ops.Ru
 		return tested, err
 	}
 	// The test can take hours, during which the primary may change or a restore may start.
-	o, err := e.preflight(ctx, n, req)
-	automatic := o.before.On && o.before.Default // the default backups may have started meanwhile
-	if err == nil && (o.before.On != tested.before.On || o.before.Settings != tested.before.Settings) && !automatic {
+	c, err := e.preflight(ctx, n, req)
+	automatic := c.before.On && c.before.Default // the default backups may have started meanwhile
+	hasChanged := c.before.On != tested.before.On || c.before.Settings != tested.before.Settings
+	if err == nil && hasChanged && !automatic {
 		err = cluster.Errorf(cluster.CodeConflict, "the backup settings were changed during the test: check pgha backup, then repeat")
 	}
-	return o, err
+	return c, err
 }
 
 func (e *Enabler) dataNodesExcept(name string) []cluster.Member {
@@ -128,6 +130,7 @@ type archiveSettings struct {
 // decideEnable returns an error if backups cannot be enabled. conf is pgBackRest's configuration file. Another tool's archiving
 // is never replaced as a side effect.
 func decideEnable(leader string, a archiveSettings, conf string) error {
+	hasForeignCommand := a.Command != "" && a.Command != patroni.NoopArchiveCommand && !pgbackrest.IsPushCommand(a.Command, conf)
 	switch {
 	case leader == "":
 		return cluster.Errorf(cluster.CodeConflict, "there is no primary, and backups need one: see pgha status")
@@ -137,7 +140,7 @@ func decideEnable(leader string, a archiveSettings, conf string) error {
 	case a.Library != "":
 		return cluster.Errorf(cluster.CodeConflict, "another tool archives the WAL (archive_library is %s), and only one can: pgha config unset postgresql.archive_library, then repeat",
 			a.Library)
-	case a.Command != "" && !pgbackrest.IsPushCommand(a.Command, conf) && a.Command != patroni.NoopArchiveCommand:
+	case hasForeignCommand:
 		return cluster.Errorf(cluster.CodeConflict, "another tool archives the WAL (archive_command is %s), and only one can: "+
 			"disable it with pgha config set postgresql.archive_command=%s, then repeat",
 			a.Command, patroni.NoopArchiveCommand)
@@ -145,15 +148,18 @@ func decideEnable(leader string, a archiveSettings, conf string) error {
 	return nil
 }
 
+// archiveSettingsSQL returns an empty string for the command while archive_mode is off, and for archive_library before PostgreSQL 15.
+const archiveSettingsSQL = `SELECT current_setting('archive_mode'),
+	coalesce(nullif(current_setting('archive_command'), '(disabled)'), ''),
+	coalesce(current_setting('archive_library', true), '')`
+
 func queryArchiveSettings(ctx context.Context, n *node.Node, m cluster.Member) (a archiveSettings, err error) {
 	c, err := n.ConnectPostgres(ctx, m, "postgres")
 	if err != nil {
 		return a, fmt.Errorf("query PostgreSQL on %s: %w", m.Name, err)
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
-	// With archive_mode off, PostgreSQL hides the command.
-	err = c.QueryRow(ctx, "SELECT current_setting('archive_mode'), coalesce(nullif(current_setting('archive_command'), '(disabled)'), ''), coalesce(current_setting('archive_library', true), '')").
-		Scan(&a.Mode, &a.Command, &a.Library)
+	err = c.QueryRow(ctx, archiveSettingsSQL).Scan(&a.Mode, &a.Command, &a.Library)
 	if err != nil {
 		return a, fmt.Errorf("query PostgreSQL on %s: %w", m.Name, err)
 	}

@@ -56,11 +56,11 @@ func decideProbeLevel(before, next settings.Stored) probeLevel {
 }
 
 // probeFromAllNodes tests the repository from the reachable replicas, and then from the primary, whose test can take long.
-func probeFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o change, replicas []cluster.Member) error {
-	for _, m := range append(replicas, o.primary) {
-		req := ProbeRequest{Settings: o.next.Settings, Secrets: o.next.Secrets, Level: probeAccess}
-		if m.Name == o.primary.Name {
-			req.Level = o.probe
+func probeFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, c change, replicas []cluster.Member) error {
+	for _, m := range append(replicas, c.primary) {
+		req := ProbeRequest{Settings: c.next.Settings, Secrets: c.next.Secrets, Level: probeAccess}
+		if m.Name == c.primary.Name {
+			req.Level = c.probe
 		}
 		r.Report("%s: testing the repository: %s", m.Name, req.Level.steps())
 		_, err := ops.WithProgress(r, m.Name, func() (float64, string) {
@@ -68,19 +68,20 @@ func probeFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o change, 
 			return p.Done, ""
 		}, func() (node.None, error) { return ProbeTask.RunOn(ctx, n, m, req) })
 		switch {
-		case err == nil:
+		case err == nil: // passed
 		case ctx.Err() != nil:
 			return err
 		case errors.Is(err, reasons.UnknownTask):
 			r.Report("%s runs an older pgha and skips this test", m.Name)
 		default:
 			return cluster.Errorf(cluster.CodeConflict, "%s failed the test on %s, so the backup settings are unchanged: %s",
-				o.next.Settings.Store, m.Name, err)
+				c.next.Settings.Store, m.Name, err)
 		}
 	}
 	return nil
 }
 
+// steps describes the test for the operator.
 func (l probeLevel) steps() string {
 	switch l {
 	case probeFullBackup:
@@ -128,13 +129,15 @@ func (e *Enabler) probeRepo(ctx context.Context, req ProbeRequest) (none node.No
 	return none, nil
 }
 
-// retryWhileLocked lets a short backup finish first, such as the automatic one right after the second data node has joined.
+// retryWhileLocked repeats a test backup while another backup holds pgBackRest's lock. That lets a short one finish first, such as the
+// automatic one right after the second data node has joined.
 func retryWhileLocked(ctx context.Context, backup func() error) error {
 	const timeout, interval = time.Minute, 3 * time.Second
 	for start := time.Now(); ; {
 		err := backup()
-		var e *pgbackrest.Error
-		if !errors.As(err, &e) || e.Code != pgbackrest.CodeLocked || time.Since(start) >= timeout || !poll.Sleep(ctx, interval) {
+		failure, ok := errors.AsType[*pgbackrest.Error](err)
+		isLocked := ok && failure.Code == pgbackrest.CodeLocked
+		if !isLocked || time.Since(start) >= timeout || !poll.Sleep(ctx, interval) {
 			return err
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// applyRequest returns the settings that result from req.
+// applyRequest returns the settings that result from req. Options that req omits keep their values.
 func applyRequest(before settings.Stored, req api.BackupOnRequest, now time.Time) (next settings.Stored, unchanged bool, err error) {
 	refuse := func(format string, args ...any) (settings.Stored, bool, error) {
 		return next, false, cluster.Errorf(cluster.CodeBadRequest, format, args...)
@@ -70,7 +70,7 @@ func applyRequest(before settings.Stored, req api.BackupOnRequest, now time.Time
 }
 
 // isKeyChangeOnly reports whether next differs from before only in the access key.
-func isKeyChangeOnly(before settings.Stored, next settings.Stored) bool {
+func isKeyChangeOnly(before, next settings.Stored) bool {
 	keyChanged := next.Secrets.Key != before.Secrets.Key
 	next.Secrets.Key, next.KeyShown = before.Secrets.Key, before.KeyShown
 	return before.On && keyChanged && next == before

@@ -25,6 +25,7 @@ func (e *Enabler) RegisterTasks() {
 	CheckArchivingTask.Register(e.n, e.CheckArchiving)
 }
 
+// CheckArchiving runs [CheckArchivingTask] on this node. It first creates the local repositories, if the cluster uses them.
 func (e *Enabler) CheckArchiving(ctx context.Context, _ node.None) (none node.None, err error) {
 	if v, _ := e.settings.Get(); v.On && v.UsesLocalRepos() {
 		if err := e.local.PrepareLocalRepos(ctx, v); err != nil {

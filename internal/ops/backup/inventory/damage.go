@@ -24,7 +24,8 @@ func (inv *Inventory) Describe(ctx context.Context, engine repository.Engine, ba
 		if err != nil {
 			inv.n.Log.Warn("cannot list the damaged files of a backup", "backup", backup.Label, "err", err)
 		}
-		out.DamagedNode, out.DamagedFileCount, out.DamagedFiles = d.Source, len(d.Files), d.Files[:min(len(d.Files), maxDamagedFiles)]
+		out.DamagedNode, out.DamagedFileCount = d.Source, len(d.Files)
+		out.DamagedFiles = d.Files[:min(len(d.Files), maxDamagedFiles)]
 	}
 	return out
 }

@@ -11,6 +11,9 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
+// Evidence is the list of findings that make backups suspect, such as a failed restore check or a damaged node. It is kept in etcd, and
+// copied to the repositories so that it survives the loss of the cluster.
+
 // evidenceCheckInterval can be short, because the check reads only memory.
 const evidenceCheckInterval = time.Second
 
@@ -49,7 +52,8 @@ func (inv *Inventory) tryRecordEvidence(ctx context.Context, found pgbackrest.Ev
 	}
 }
 
-// RecordDamagedSource extends the stored period of a damaged node to its new backup. The cluster may be lost before the repair.
+// RecordDamagedSource stores that the new backup b is suspect if it may have read a damaged node. It does not wait for the node's repair,
+// because the cluster may be lost before that.
 func (inv *Inventory) RecordDamagedSource(ctx context.Context, b pgbackrest.Backup) {
 	w := inv.n.World()
 	isUnrelated := func(s pgbackrest.Suspicion) bool { return !b.MayDependOn(s.Source) }
@@ -60,14 +64,14 @@ func (inv *Inventory) RecordDamagedSource(ctx context.Context, b pgbackrest.Back
 // usableArchive lists an archive without its damaged files, which thus count as gaps. It also adopts the repository's evidence, which
 // etcd lacks after a disaster recovery or the restore of a snapshot.
 type usableArchive struct {
-	lister repository.ArchiveLister
-	m      *Inventory
+	lister    repository.ArchiveLister
+	inventory *Inventory
 }
 
 func (u usableArchive) Archive(ctx context.Context, repo int, archive string) (pgbackrest.Archive, error) {
 	a, err := u.lister.Archive(ctx, repo, archive)
-	u.m.tryRecordEvidence(ctx, a.Evidence)
-	for _, file := range u.m.n.World().Evidence.DamagedWAL(repo, archive) {
+	u.inventory.tryRecordEvidence(ctx, a.Evidence)
+	for _, file := range u.inventory.n.World().Evidence.DamagedWAL(repo, archive) {
 		delete(a.Segments, file)
 	}
 	return a, err

@@ -46,19 +46,7 @@ func Summarize(v settings.Stored, backups []pgbackrest.Backup, gaps []pgbackrest
 // MergeStatus combines the status of the node-local repositories. The restorable period is that of the best repository,
 // preferably without gaps.
 func MergeStatus(all []api.Backups) api.Backups {
-	best := slices.MinFunc(all, func(a, b api.Backups) int {
-		rank := func(s api.Backups) int {
-			switch {
-			case s.LastFull == nil || len(s.Gaps) > 0:
-				return 2
-			case !s.Limit.IsZero():
-				return 1
-			}
-			return 0
-		}
-		return cmp.Or(rank(a)-rank(b), a.From.Compare(b.From))
-	})
-	out := best
+	out := slices.MinFunc(all, func(a, b api.Backups) int { return cmp.Or(windowRank(a)-windowRank(b), a.From.Compare(b.From)) })
 	out.Damaged, out.Suspects = nil, 0
 	for _, s := range all {
 		out.Suspects += s.Suspects
@@ -75,6 +63,18 @@ func MergeStatus(all []api.Backups) api.Backups {
 		out.Problem = cmp.Or(out.Problem, s.Problem)
 	}
 	return out
+}
+
+// windowRank orders recovery windows by quality. Lower is better.
+func windowRank(s api.Backups) int {
+	const reachesPresent, endsEarly, broken = 0, 1, 2
+	switch {
+	case s.LastFull == nil || len(s.Gaps) > 0:
+		return broken
+	case !s.Limit.IsZero():
+		return endsEarly
+	}
+	return reachesPresent
 }
 
 // summarizeSuspects sets the fields of a status that qualify its recovery window.

@@ -43,7 +43,8 @@ func (l *tablespaceLog) scan(dataDir string) map[string]time.Time {
 		l.created = map[string]time.Time{}
 	}
 	for _, e := range entries {
-		if link, err := e.Info(); err == nil && e.Type() == fs.ModeSymlink && l.created[e.Name()].IsZero() {
+		isNew := e.Type() == fs.ModeSymlink && l.created[e.Name()].IsZero()
+		if link, err := e.Info(); err == nil && isNew {
 			l.created[e.Name()] = link.ModTime()
 		}
 	}
@@ -77,18 +78,23 @@ func (l *tablespaceLog) read(ctx context.Context, from tablespaceLister, backups
 			}
 			l.inBackup.Store(key, oids)
 		}
-		out = slices.Insert(out, 0, backupTablespaces{b.Start, b.Stop, oids})
+		out = slices.Insert(out, 0, backupTablespaces{start: b.Start, stop: b.Stop, oids: oids})
 	}
 	return out, nil
 }
 
 // tablespaceLimits applies decideTablespaceLimits to the backups of one repository.
-func (inv *Inventory) tablespaceLimits(ctx context.Context, engine repository.Engine, backups []pgbackrest.Backup) (from, pending time.Time) {
+func (inv *Inventory) tablespaceLimits(
+	ctx context.Context, engine repository.Engine, backups []pgbackrest.Backup,
+) (from, pending time.Time) {
 	dataDir := inv.n.Config.Postgres.DataDir
 	created := inv.tablespaces.scan(dataDir)
 	lister, ok := engine.(tablespaceLister)
 	dir, err := os.Stat(filepath.Join(dataDir, "pg_tblspc"))
-	if !ok || err != nil || len(backups) == 0 || dir.ModTime().Before(backups[0].Start) {
+	if !ok || err != nil || len(backups) == 0 {
+		return from, pending
+	}
+	if dir.ModTime().Before(backups[0].Start) {
 		return from, pending // the usual case: no tablespace was created or dropped since the oldest backup
 	}
 	known, err := inv.tablespaces.read(ctx, lister, backups)
@@ -113,7 +119,9 @@ func decideTablespaceLimits(backups []backupTablespaces, created map[string]time
 			break
 		}
 		next := backups[i+1]
-		if slices.ContainsFunc(next.oids, lacks) || !pending.IsZero() && next.start.After(pending) {
+		nextHasNewTablespace := slices.ContainsFunc(next.oids, lacks)
+		nextFollowsCreation := !pending.IsZero() && next.start.After(pending) // the tablespace may have been dropped again
+		if nextHasNewTablespace || nextFollowsCreation {
 			from = next.stop.Add(time.Second)
 		}
 	}

@@ -75,7 +75,7 @@ func decideMissingWAL(src, dst pgbackrest.Archive, backups []pgbackrest.Backup) 
 	return out
 }
 
-// BackfillWAL copies the WAL that a repository lacks from the other repositories.
+// BackfillWAL copies the WAL that the local repository with the number to lacks from the other one.
 func (m *Maintainer) BackfillWAL(ctx context.Context, v settings.Stored, to int) (copied int, err error) {
 	r := m.repos.Runner(m.n.Paths.BackupConf())
 	info, err := r.Info(ctx)
@@ -83,10 +83,14 @@ func (m *Maintainer) BackfillWAL(ctx context.Context, v settings.Stored, to int)
 		return 0, err
 	}
 	backups := slices.DeleteFunc(info.Backups, func(backup pgbackrest.Backup) bool { return backup.Repo != to })
-	if len(backups) == 0 || age.Credible(m.n.World().MajorChangedAt, dates.Now(m.n)).After(backups[len(backups)-1].Stop) {
+	if len(backups) == 0 {
+		return 0, nil // a full backup follows, and no earlier WAL is useful
+	}
+	newest := backups[len(backups)-1]
+	if majorChangedAt := age.Credible(m.n.World().MajorChangedAt, dates.Now(m.n)); majorChangedAt.After(newest.Stop) {
 		return 0, nil // a full backup follows; WAL of a former major version would be rejected
 	}
-	id := backups[len(backups)-1].Archive
+	id, targetNode := newest.Archive, v.Disks[to-1]
 	dst, err := r.Archive(ctx, to, id)
 	if err != nil {
 		return 0, err
@@ -112,7 +116,7 @@ func (m *Maintainer) BackfillWAL(ctx context.Context, v settings.Stored, to int)
 			return copied, err
 		}
 		for _, name := range decideMissingWAL(src, dst, backups) {
-			if m.repos.Room.Level(v.Disks[to-1]) == diskuse.AboutToFill || m.repos.LacksRoom(v, v.Disks[to-1]) {
+			if m.repos.Room.Level(targetNode) == diskuse.AboutToFill || m.repos.LacksRoom(v, targetNode) {
 				return copied, errors.New("its disk is nearly full")
 			}
 			path := filepath.Join(dir, name)

@@ -10,11 +10,14 @@ import (
 
 // decideRepoNodes chooses the nodes that have a repository. It replaces only nodes that are not among dataNodes.
 func decideRepoNodes(current [settings.LocalRepoCount]string, dataNodes []string) [settings.LocalRepoCount]string {
+	if len(dataNodes) == 0 {
+		return current // the members are not known yet
+	}
 	candidates := slices.DeleteFunc(slices.Clone(dataNodes), func(name string) bool { return slices.Contains(current[:], name) })
 	slices.Sort(candidates)
 	for i, name := range current {
 		switch {
-		case len(dataNodes) == 0, slices.Contains(dataNodes, name): // empty: the member list is unknown
+		case slices.Contains(dataNodes, name): // the node keeps its repository
 		case len(candidates) > 0:
 			current[i], candidates = candidates[0], candidates[1:]
 		default:
@@ -28,7 +31,8 @@ func decideRepoNodes(current [settings.LocalRepoCount]string, dataNodes []string
 // WAL of the other site's period, so the restorable period begins again. The other site's repositories stay readable.
 func DecidePlacement(s settings.Stored, w node.World, now time.Time) settings.Stored {
 	next := decideRepoNodes(s.Disks, node.MemberNames(w.DataNodesIn(w.Settings.ActiveSite())))
-	if next != s.Disks && slices.ContainsFunc(s.Disks[:], w.IsRemote) {
+	siteHasMoved := next != s.Disks && slices.ContainsFunc(s.Disks[:], w.IsRemote)
+	if siteHasMoved {
 		s.RemoteDisks, s.Since = s.Disks, now.UTC().Truncate(time.Second)
 	}
 	s.Disks = next

@@ -8,7 +8,6 @@ import (
 	"pgha/api"
 	"pgha/internal/base/poll"
 	"pgha/internal/node"
-	"pgha/internal/ops/backup/repository"
 	"pgha/internal/ops/backup/settings"
 )
 
@@ -18,14 +17,14 @@ const prepareTimeout = 20 * time.Second
 // PrepareLocalRepos creates all node-local repositories. An unreachable node is prepared when it returns.
 func (m *Maintainer) PrepareLocalRepos(ctx context.Context, v settings.Stored) error {
 	for _, name := range v.RepoNodes() {
-		d := m.repos.NodeState(name)
+		state := m.repos.NodeState(name)
 		err := errors.New("the node does not answer")
-		if d.Self {
+		if state.Self {
 			err = m.repos.PrepareLocalRepo(ctx, v, name)
-		} else if d.SilentFor < 2*repository.PollInterval {
+		} else if state.IsAnswering() {
 			err = poll.Retry(ctx, time.Second, prepareTimeout, func() error { return m.repos.PrepareLocalRepo(ctx, v, name) })
 		}
-		if err != nil && d.Self {
+		if err != nil && state.Self {
 			return err
 		}
 		if err != nil {

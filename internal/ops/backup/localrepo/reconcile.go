@@ -18,7 +18,7 @@ import (
 // stalledPeerRetryDelay is how long a reachable node that accepts no WAL stays excluded.
 const stalledPeerRetryDelay = 10 * time.Minute
 
-// Job maintains the two node-local repositories while this node owns the gate. It keeps running during a backup,
+// Job maintains the two node-local repositories while this node admits writers. It keeps running during a backup,
 // which can take days.
 func (m *Maintainer) Job() schedule.Job {
 	var v settings.Stored
@@ -37,59 +37,77 @@ func (m *Maintainer) Job() schedule.Job {
 	}
 }
 
-// Reconcile is one pass of [Manager.RunCopyPlacement]. A new or returning node gets a repository and the WAL that it lacks.
+// Reconcile is one pass of [Maintainer.Job]. A new or returning node gets a repository and the WAL that it lacks.
 func (m *Maintainer) Reconcile(ctx context.Context, v settings.Stored, rev int64) error {
 	m.joinTokens.markReplaced(m.n.World().Members, &m.repos.Readiness)
 	if next := DecidePlacement(v, m.n.World(), time.Now()); next != v {
-		for i, name := range next.Disks {
-			if name != v.Disks[i] {
-				m.repos.Readiness.MarkUnready(name, time.Time{})
-			}
-		}
-		if next.RemoteDisks == v.RemoteDisks {
-			return m.settings.Put(ctx, next, rev)
-		}
-		next.MovedAt = next.Since
-		if err := m.settings.Put(ctx, next, rev); err != nil {
-			return err
-		}
-		m.n.Event(api.EventConfig, "", api.ActorPgha, "backups are now %s; earlier backups stay %s until you delete %s there",
-			next.DescribeLocation(), v.DescribeLocation(), repository.LocalDir(m.n))
-		return nil
+		return m.movePlacement(ctx, v, next, rev)
 	}
 	backlog, err := archiving.Backlog(m.n.Config.Postgres.DataDir)
-	if slices.ContainsFunc(v.RepoNodes(), func(name string) bool { return m.repos.NodeState(name).SilentFor >= 2*repository.PollInterval }) {
+	isSilent := func(name string) bool { return !m.repos.NodeState(name).IsAnswering() }
+	if slices.ContainsFunc(v.RepoNodes(), isSilent) {
 		m.stall.lastProgress = time.Time{} // an unreachable node blocks WAL; PostgreSQL may retry only a minute later
 	}
 	stalled := m.stall.isStalled(backlog, time.Now())
 	errs := []error{err, m.refillRepos(ctx, v)}
 	for _, name := range v.Disks {
-		d := m.repos.NodeState(name)
-		switch {
-		case name == "":
-		case d.Self && !m.repos.HasLocalRepo():
-			errs = append(errs, m.repos.PrepareLocalRepo(ctx, v, name)) // backup on was interrupted
-		case d.Self:
-		case stalled && d.Ready && d.SilentFor < 2*repository.PollInterval: // a different pgBackRest version, or a broken disk
-			retryAt := time.Now().Add(stalledPeerRetryDelay)
-			if w := m.n.World().Backups; w == nil || w.LastFull == nil {
-				retryAt = time.Time{} // backup on was interrupted before preparing this node
-			}
-			m.repos.Readiness.MarkUnready(name, retryAt)
-			m.stall.lastProgress = time.Now()
-		case d.SilentFor >= repository.PeerSilenceTimeout:
-			if d.Ready {
-				m.n.Event(api.EventFault, name, api.ActorPgha, "backups go to only one disk, because %s does not answer", name)
-			}
-			m.repos.Readiness.MarkUnready(name, time.Time{}) // its state on return is unknown
-		case !d.Ready && d.SilentFor < 2*repository.PollInterval && m.repos.Readiness.CanPrepare(name):
-			errs = append(errs, m.reinstateRepo(ctx, v, name))
-		case !d.Ready && d.SilentFor < 2*repository.PollInterval:
-			errs = append(errs, fmt.Errorf("%s is reachable but accepts no WAL, so backups go to only one disk: "+
-				"see pgha logs postgres, and check that both nodes have the same version of pgbackrest", name))
+		if name != "" {
+			errs = append(errs, m.reconcileRepo(ctx, v, name, stalled))
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// movePlacement stores the settings next, in which other nodes have the repositories than in v. The next pass prepares them.
+func (m *Maintainer) movePlacement(ctx context.Context, v, next settings.Stored, rev int64) error {
+	for i, name := range next.Disks {
+		if name != v.Disks[i] {
+			m.repos.Readiness.MarkUnready(name, time.Time{})
+		}
+	}
+	if siteHasMoved := next.RemoteDisks != v.RemoteDisks; !siteHasMoved {
+		return m.settings.Put(ctx, next, rev)
+	}
+	next.MovedAt = next.Since
+	if err := m.settings.Put(ctx, next, rev); err != nil {
+		return err
+	}
+	m.n.Event(api.EventConfig, "", api.ActorPgha, "backups are now %s; earlier backups stay %s until you delete %s there",
+		next.DescribeLocation(), v.DescribeLocation(), repository.LocalDir(m.n))
+	return nil
+}
+
+// reconcileRepo excludes one node's repository from archiving, or brings it back. stalled says that the archiver makes no progress.
+func (m *Maintainer) reconcileRepo(ctx context.Context, v settings.Stored, name string, stalled bool) error {
+	state := m.repos.NodeState(name)
+	if state.Self {
+		if m.repos.HasLocalRepo() {
+			return nil
+		}
+		return m.repos.PrepareLocalRepo(ctx, v, name) // pgha backup on was interrupted
+	}
+	refusesWAL := stalled && state.Ready && state.IsAnswering() // a different pgBackRest version, or a broken disk
+	isBackButExcluded := !state.Ready && state.IsAnswering()
+	switch {
+	case refusesWAL:
+		retryAt := time.Now().Add(stalledPeerRetryDelay)
+		if status := m.n.World().Backups; status == nil || status.LastFull == nil {
+			retryAt = time.Time{} // at once: pgha backup on was interrupted before preparing this node
+		}
+		m.repos.Readiness.MarkUnready(name, retryAt)
+		m.stall.lastProgress = time.Now()
+	case state.SilentFor >= repository.PeerSilenceTimeout:
+		if state.Ready {
+			m.n.Event(api.EventFault, name, api.ActorPgha, "backups go to only one disk, because %s does not answer", name)
+		}
+		m.repos.Readiness.MarkUnready(name, time.Time{}) // its state on return is unknown
+	case isBackButExcluded && m.repos.Readiness.CanPrepare(name):
+		return m.reinstateRepo(ctx, v, name)
+	case isBackButExcluded:
+		return fmt.Errorf("%s is reachable but accepts no WAL, so backups go to only one disk: "+
+			"see pgha logs postgres, and check that both nodes have the same version of pgbackrest", name)
+	}
+	return nil
 }
 
 // joinTokens has the ID of the token with which each node joined, by node. It changes when another host takes a node's name.

@@ -17,15 +17,15 @@ import (
 // conflictDelay is how long WAL waits for the archiver before it is compared with the archive.
 const conflictDelay = 20 * time.Second
 
-// ConflictJob names the cause if the archive refuses the primary's WAL, as after all hosts were reverted to the same instant.
-// Skipping that WAL would let a test copy of all hosts write to the original's archive.
+// ConflictJob raises an alarm if the archive refuses the primary's WAL because it has other WAL of the same name, as after all hosts were
+// reverted to an earlier instant. pgha never skips such WAL, because a test copy of all hosts could then write to the original's archive.
 func (d *Detector) ConflictJob() schedule.Job {
 	condition := api.Condition{Code: api.CodeArchiveConflict, Remedy: pgbackrest.ConflictRemedy}
 	return schedule.Job{
 		Name: "look for conflicting WAL", Every: conflictDelay, WaitFirst: true,
 		While: func() bool {
 			v, _ := d.settings.Get()
-			return v.On && v.Settings.Store != "" && d.n.AdmitsWriters()
+			return v.IsOnWithExternalRepo() && d.n.AdmitsWriters()
 		},
 		Run: func(ctx context.Context) error {
 			switch conflicts, err := d.hasConflictingWAL(ctx); {
@@ -49,7 +49,7 @@ type conflictFinder interface {
 	Conflicts(ctx context.Context, repo int, archive, file string) (bool, error)
 }
 
-// hasConflictingWAL checks the oldest waiting file.
+// hasConflictingWAL compares the oldest WAL file that waits for the archiver with its namesake in the archive.
 func (d *Detector) hasConflictingWAL(ctx context.Context) (bool, error) {
 	walDir := filepath.Join(d.n.Config.Postgres.DataDir, "pg_wal")
 	ready, err := archiving.ListTrimSuffix(filepath.Join(walDir, "archive_status"), ".ready")

@@ -17,16 +17,18 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// A copy of a node, or the cluster itself before its hosts were reverted, may have written to the repository.
+// A later generation in the repository normally replaces this cluster, which was presumed lost. If this cluster kept archiving when that
+// generation began, it was not lost, and the generation is a rival: a copy of a node, for example, has started it.
 
 const (
 	// keyRivals, followed by a generation's ID, records a verdict of [selffence.DecideRival]. The WAL that proved it will expire.
 	keyRivals = "rivals/"
-	// rivalStallLimit is no timeout, because the list of WAL grows with the archive.
+	// rivalStallLimit limits the time without progress. The total time has no limit, because the list of WAL grows with the archive.
 	rivalStallLimit = 10 * time.Minute
 )
 
-// decideKeptArchiving reports whether a cluster on a timeline was archiving at a time.
+// decideKeptArchiving reports whether the cluster on timeline was archiving without a pause when a later generation began, at the time
+// at.
 func decideKeptArchiving(a pgbackrest.Archive, timeline uint32, at, now time.Time) bool {
 	var times []time.Time
 	for s, archived := range a.Segments {
@@ -39,9 +41,11 @@ func decideKeptArchiving(a pgbackrest.Archive, timeline uint32, at, now time.Tim
 	switch {
 	case len(times) == 0:
 		return false
-	case next == 0: // that WAL has expired; hosts that were lost would have found the generation right after their start
+	case next == 0:
+		// The WAL of that time has expired. Hosts that were lost would have found the generation right after their start, instead
+		// of archiving for an hour.
 		return times[len(times)-1].Sub(times[0]) > time.Hour
-	case next == len(times):
+	case next == len(times): // nothing was archived since
 		return now.Sub(times[next-1]) <= pgbackrest.MaxPause
 	}
 	return times[next].Sub(times[next-1]) <= pgbackrest.MaxPause
@@ -63,8 +67,12 @@ func (d *Detector) isRival(ctx context.Context, store recoverybundle.Attacher, g
 	ctx, cancel := stall.WithLimit(ctx, rivalStallLimit)
 	defer cancel()
 	key := d.settings.EtcdKey(keyRivals + g.ID)
-	if known, err := etcd.Get(ctx, key); err != nil || known.Count > 0 {
-		return err == nil, err
+	verdict, err := etcd.Get(ctx, key)
+	if err != nil {
+		return false, err
+	}
+	if verdict.Count > 0 {
+		return true, nil // an earlier check has found it to be a rival
 	}
 	archive, err := currentArchive(ctx, engine, repository.External)
 	if err != nil {

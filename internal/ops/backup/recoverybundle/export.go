@@ -32,8 +32,8 @@ func (k *Keeper) ExportRecoveryKey(ctx context.Context) (out api.BackupKey, err 
 	if err := k.settings.Put(ctx, v, rev); err != nil {
 		return api.BackupKey{}, err
 	}
-	if w := k.n.World().Backups; w != nil {
-		status := *w
+	if published := k.n.World().Backups; published != nil {
+		status := *published
 		status.KeyShown = v.KeyShown
 		k.settings.TryPublishStatus(ctx, status)
 	}
@@ -61,7 +61,7 @@ func (k *Keeper) refreshBundle(ctx context.Context) error {
 		return errors.New("backups are off on this node")
 	}
 	if repo == 0 {
-		return nil // the nodes with a repository refresh their own bundles
+		return nil // this node has no repository; those with one refresh their own bundles
 	}
 	info, err := repository.ReadInfo(ctx, engine, repo)
 	if err != nil {

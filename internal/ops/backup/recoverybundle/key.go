@@ -65,13 +65,22 @@ func ParseRecoveryKey(text string) (k RecoveryKey, err error) {
 	}
 	// Terminals and mail clients wrap the key, so append words until the checksum matches.
 	for end := i + 1; end <= min(i+maxKeyFragments, len(words)); end++ {
-		data, err := keyEncoding.DecodeString(strings.TrimPrefix(strings.Join(words[i:end], ""), keyPrefix))
-		if sum := len(data) - 4; err == nil && sum > 0 && binary.BigEndian.Uint32(data[sum:]) == crc32.ChecksumIEEE(data[:sum]) &&
-			json.Unmarshal(data[:sum], &k) == nil {
+		data, isIntact := decodeKey(strings.Join(words[i:end], ""))
+		if isIntact && json.Unmarshal(data, &k) == nil {
 			return k, nil
 		}
 	}
 	return refuse("the recovery key is incomplete or mistyped: copy it again, from " + keyPrefix + " to its end")
+}
+
+// decodeKey returns the JSON in an encoded key, and whether its checksum matches.
+func decodeKey(word string) (data []byte, isIntact bool) {
+	decoded, err := keyEncoding.DecodeString(strings.TrimPrefix(word, keyPrefix))
+	if err != nil || len(decoded) <= crc32.Size {
+		return nil, false
+	}
+	data, checksum := decoded[:len(decoded)-crc32.Size], decoded[len(decoded)-crc32.Size:]
+	return data, binary.BigEndian.Uint32(checksum) == crc32.ChecksumIEEE(data)
 }
 
 // OpenRepository returns a runner and the repository number for a host that is not a node yet. It writes its files to dir, which
@@ -116,12 +125,13 @@ func (k RecoveryKey) MovedTo(location string, hasKey bool) (RecoveryKey, error) 
 	if err != nil {
 		return k, err
 	}
+	isSameServer := to.Kind == from.Kind && to.Account == from.Account && to.Endpoint == from.Endpoint
 	switch {
 	case to.Kind == pgbackrest.Directory:
 		k.Secrets.Key = pgbackrest.Key{}
 	case k.Local:
 		return k, errors.New("local backups are read from a directory: copy or mount them, and name it as file:///PATH")
-	case !hasKey && (to.Kind != from.Kind || to.Account != from.Account || to.Endpoint != from.Endpoint):
+	case !hasKey && !isSameServer:
 		// A SAS token would be disclosed to the other server.
 		return k, fmt.Errorf("the recovery key has no access key for %s: add --key-file FILE, or --identity on Azure", to)
 	}
@@ -135,7 +145,7 @@ func (k RecoveryKey) WithSAS(ctx context.Context, configDir string) (RecoveryKey
 	if !k.Secrets.Key.IsIdentity() {
 		return k, nil
 	}
-	sas, err := repository.SASScope{k.Store, k.Secrets.Key}.Request(ctx, configDir)
+	sas, err := repository.SASScope{Store: k.Store, Key: k.Secrets.Key}.Request(ctx, configDir)
 	if err != nil {
 		return k, cluster.Errorf(cluster.CodeConflict, "%s\nWithout a managed identity, pass an access key with --key-file FILE", err)
 	}

@@ -45,7 +45,8 @@ func (k *Keeper) LocalJob() schedule.Job {
 		Name: "store the recovery bundle on this disk", Every: repository.PollInterval,
 		While: func() bool {
 			v, _ = k.settings.Get()
-			return v.On && v.UsesLocalRepos() && v.RepoNumber(k.n.Config.Name) != 0 && k.generation().Number > 0
+			hasRepository := v.UsesLocalRepos() && v.RepoNumber(k.n.Config.Name) != 0
+			return v.On && hasRepository && k.knowsGeneration()
 		},
 		Run: func(ctx context.Context) error {
 			w := k.n.World()
@@ -53,7 +54,7 @@ func (k *Keeper) LocalJob() schedule.Job {
 				return nil
 			}
 			if !isPrivate(k.localRepoFile(localKeyFile)) || !isPrivate(k.localRepoFile(localBundleFile)) {
-				r.inputs = nil
+				r.inputs = nil // forces a write
 			}
 			r.refresh(bundleInputs(v, w), time.Now(), func() error { return k.storeLocalBundle(ctx) })
 			k.n.ProblemContext(ctx, api.CodeRecoveryBundle, r.problem)
@@ -66,6 +67,7 @@ func (k *Keeper) LocalJob() schedule.Job {
 	}
 }
 
+// isPrivate reports whether path is a regular file that only the daemon's user can read.
 func isPrivate(path string) bool {
 	info, err := os.Lstat(path)
 	return err == nil && info.Mode() == 0o600 && isOwn(info)
@@ -84,7 +86,7 @@ func (k *Keeper) storeLocalBundle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	key, err := k.recoveryKey(settings.Stored{})
+	key, err := k.recoveryKey(settings.Stored{}) // without a Store, it is the key of the local repository
 	if err != nil {
 		return err
 	}

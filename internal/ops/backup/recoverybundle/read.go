@@ -52,7 +52,8 @@ func (k RecoveryKey) Bundles(ctx context.Context, store Attacher, repo int, back
 			return nil, nil, err
 		}
 	}
-	// The newest backup is always read: after a downgrade of pgha, its legacy bundle is the newest.
+	// Older versions of pgha store the bundle in each backup. The newest backup is always read, because after a downgrade its bundle is
+	// the newest. Earlier ones are read only until some bundle is found.
 	for _, backup := range slices.Backward(backups) {
 		bundle, err := k.decryptBundle(store.BackupFile(ctx, repo, backup.Label, bundleLabel))
 		switch {
@@ -61,7 +62,7 @@ func (k RecoveryKey) Bundles(ctx context.Context, store Attacher, repo int, back
 			all = append(all, bundle)
 		case !isMissingOrDamaged(err):
 			return nil, nil, err
-		case !errors.Is(err, fs.ErrNotExist):
+		case !errors.Is(err, fs.ErrNotExist): // the backups of newer versions have no such file
 			damaged = append(damaged, backup.Label+"/"+bundleLabel)
 		}
 		if len(all) > 0 {

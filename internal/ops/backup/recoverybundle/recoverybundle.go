@@ -5,7 +5,6 @@
 //
 //   - PostgreSQL's user knows the repository's passphrase, but cannot decrypt a bundle, which holds the CA's key.
 //   - Each node and generation writes its own file, so a slow or returning node cannot replace a newer bundle.
-//   - No bundle is stored during a restore or the switch to another major version, except after a backup or with pgha backup key.
 package recoverybundle
 
 import (

@@ -32,7 +32,7 @@ func (k *Keeper) ExternalJob() schedule.Job {
 		Name: "store the recovery bundle", Every: bundleCheckInterval,
 		While: func() bool {
 			v, _ = k.settings.Get()
-			return needsBundle(v, k.n.World()) && k.n.AdmitsWriters() && k.generation().Number > 0
+			return needsBundle(v, k.n.World()) && k.n.AdmitsWriters() && k.knowsGeneration()
 		},
 		Run: func(ctx context.Context) error {
 			r.refresh(bundleInputs(v, k.n.World()), time.Now(), func() error { return k.storeBundleIn(ctx, v) })
@@ -46,10 +46,13 @@ func (k *Keeper) ExternalJob() schedule.Job {
 	}
 }
 
+// knowsGeneration is false until this node has learned its generation, which each bundle must name.
+func (k *Keeper) knowsGeneration() bool { return k.generation().Number > 0 }
+
 // needsBundle reports whether the external repository should have a bundle of the present state. It should not during a restore or the
 // switch to another major version, because a new host could not finish either.
 func needsBundle(v settings.Stored, w node.World) bool {
-	return v.On && v.Settings.Store != "" && w.ArchiveSettled()
+	return v.IsOnWithExternalRepo() && w.ArchiveSettled()
 }
 
 // bundleInputs returns the values whose change outdates a bundle. etcd's revision would not do: it grows with every heartbeat.

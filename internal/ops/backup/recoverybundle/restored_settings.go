@@ -27,7 +27,8 @@ func (k RecoveryKey) WriteRestoredSettings(
 	if err != nil {
 		return err
 	}
-	if s, err = k.restoredSettings(v, edited, time.Now().UTC().Truncate(time.Second)).Encrypt(sealing, k.ClusterID); err != nil {
+	v = k.restoredSettings(v, edited, time.Now().UTC().Truncate(time.Second))
+	if s, err = v.Encrypt(sealing, k.ClusterID); err != nil {
 		return err
 	}
 	return errors.Join(fsx.MakeDir(paths.Backup(), 0o750, 0, gid), fsx.WriteJSON(paths.BackupSettings(), s, 0o600))
@@ -35,16 +36,18 @@ func (k RecoveryKey) WriteRestoredSettings(
 
 // restoredSettings adapts v for a cluster that was restored with k.
 func (k RecoveryKey) restoredSettings(v settings.Stored, edited bool, now time.Time) settings.Stored {
+	isCurrentKey := v.Settings.Store == k.Store && v.Secrets == k.Secrets
 	switch {
 	case k.Local: // the new hosts start repositories of their own, and the copy stays as it is
 	case edited: // the recovery key that the operator saved is outdated
 		for i, former := range v.Former {
-			if former.Secrets.Key.IsIdentity() && k.Secrets.Key.IsIdentity() && former.Secrets.Key == v.Secrets.Key {
+			usesLostIdentity := former.Secrets.Key.IsIdentity() && former.Secrets.Key == v.Secrets.Key
+			if usesLostIdentity && k.Secrets.Key.IsIdentity() {
 				v.Former[i].Secrets.Key = k.Secrets.Key // the lost VMs' identity is replaced everywhere
 			}
 		}
 		v.Settings.Store, v.Secrets.Key, v.KeyShown = k.Store, k.Secrets.Key, time.Time{}
-	case v.KeyShown.IsZero() && v.Settings.Store == k.Store && v.Secrets == k.Secrets: // the operator has just used the current key
+	case isCurrentKey && v.KeyShown.IsZero(): // the operator has just used the key, and so need not be asked to save it
 		v.KeyShown = now
 	}
 	return v

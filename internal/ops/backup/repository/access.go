@@ -10,15 +10,17 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// PollInterval is the period of the scheduler and the other backup jobs.
-const PollInterval = 5 * time.Second
+// The intervals at which the backup jobs look at the repositories.
+const (
+	// PollInterval is the period of the scheduler and the other backup jobs.
+	PollInterval = 5 * time.Second
+	// ScanInterval is the time between repository scans.
+	ScanInterval = time.Hour
+	// RescanInterval replaces it after a failed scan, and when missing WAL may still arrive.
+	RescanInterval = 2 * time.Minute
+)
 
-// ScanInterval is the time between repository scans. RescanInterval applies after a failed scan, and when missing WAL may
-// still arrive.
-const ScanInterval = time.Hour
-
-const RescanInterval = 2 * time.Minute
-
+// Runner returns pgBackRest with the given configuration file. It runs as the PostgreSQL user if the daemon is root.
 func (a *Access) Runner(config string) pgbackrest.Runner {
 	var user *syscall.Credential
 	if os.Geteuid() == 0 {
@@ -35,12 +37,12 @@ func (a *Access) openEngine() (Engine, int) {
 	}
 	_, repo, err := a.BuildConfig(v)
 	if err != nil {
-		return nil, 0 // Reconcile reports the error
+		return nil, 0 // the daemon's reconcile pass reports the error
 	}
 	return a.Runner(a.n.Paths.BackupConf()), repo
 }
 
-// Dir returns the directory of the current repository, if the repository is one.
+// Dir returns the directory of the current repository. ok is false for object storage.
 func (a *Access) Dir() (dir string, ok bool) {
 	v, _ := a.settings.Get()
 	if v.Settings.Store == "" {

@@ -18,9 +18,9 @@ import (
 // External is the number of the repository that all data nodes share. Lower numbers are node-local repositories.
 const External = 3
 
-// BuildConfig returns a data node's pgBackRest configuration and the number of the repository that it backs up to. disks are the
+// composeConfig returns a data node's pgBackRest configuration and the number of the repository that it backs up to. disks are the
 // node-local repositories, used if no external repository is set.
-func BuildConfig(n *node.Node, s settings.Settings, secrets settings.Secrets, disks []pgbackrest.Repo) (pgbackrest.Config, int, error) {
+func composeConfig(n *node.Node, s settings.Settings, secrets settings.Secrets, disks []pgbackrest.Repo) (pgbackrest.Config, int, error) {
 	c := pgbackrest.Config{
 		Repos:   disks,
 		DataDir: n.Config.Postgres.DataDir, SocketDir: n.Paths.PostgresSocket(), Port: n.Config.Ports.Postgres,
@@ -29,7 +29,7 @@ func BuildConfig(n *node.Node, s settings.Settings, secrets settings.Secrets, di
 	}
 	if s.Store == "" {
 		for _, r := range disks {
-			if r.Host == "" {
+			if r.Host == "" { // on this node
 				return c, r.Number, nil
 			}
 		}
@@ -65,7 +65,8 @@ func (a *Access) MakeDirs() error {
 		fsx.MakeDir(a.n.Paths.BackupRun(), 0o700, int(u.Uid), int(u.Gid)))
 }
 
-// BuildConfig calls [BuildConfig] with the available node-local repositories, and with this node's SAS.
+// BuildConfig returns this node's pgBackRest configuration for v, and the number of the repository that it backs up to, or 0 if it has
+// none. It omits unavailable local repositories, and replaces a managed identity by this node's SAS.
 func (a *Access) BuildConfig(v settings.Stored) (pgbackrest.Config, int, error) {
 	if v.Secrets.Key.IsIdentity() {
 		v.Secrets.Key = pgbackrest.Key{Secret: cmp.Or(a.cachedSAS(sasScopeOf(v)).SAS.Token, missingSAS)}
@@ -74,11 +75,11 @@ func (a *Access) BuildConfig(v settings.Stored) (pgbackrest.Config, int, error) 
 	for i, repo := range disks {
 		disks[i].Full = a.LacksRoom(v, v.Disks[repo.Number-1])
 	}
-	return BuildConfig(a.n, v.Settings, v.Secrets, disks)
+	return composeConfig(a.n, v.Settings, v.Secrets, disks)
 }
 
-// WriteConfig writes a pgBackRest configuration if it has changed, and returns this node's repository number. With a nil modify,
-// it is the configuration that archive_command uses.
+// WriteConfig writes a pgBackRest configuration if it has changed, and returns this node's repository number. modify adapts the
+// configuration to one purpose; with nil, it is the one that archive_command uses.
 func (a *Access) WriteConfig(path string, v settings.Stored, modify func(*pgbackrest.Config)) (repo int, err error) {
 	if err := a.MakeDirs(); err != nil {
 		return 0, err

@@ -45,7 +45,7 @@ func TestBuildConfig(t *testing.T) {
 		{"a mount that is not encrypted", settings.Settings{Store: "file:///mnt/nfs"}, settings.Secrets{}, 0, nil, "passphrase"},
 		{"no store at all", settings.Settings{Store: "x"}, settings.Secrets{}, 0, nil, "a repository URL is"},
 	} {
-		c, repo, err := BuildConfig(n, tc.settings, tc.secrets,
+		c, repo, err := composeConfig(n, tc.settings, tc.secrets,
 			localRepos(n, [settings.LocalRepoCount]string{"n1", "n2"}, 3, func(string) bool { return true }))
 		text := ""
 		if err == nil {

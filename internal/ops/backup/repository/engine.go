@@ -10,14 +10,15 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// Engine backs up the local PostgreSQL to a repository. [pgbackrest.Runner] implements it.
+// Engine is the part of [pgbackrest.Runner] that every user of a repository needs. Further abilities are optional interfaces such as
+// [ArchiveLister], so that the fake engine of a test implements only those that the test is about.
 type Engine interface {
 	Info(ctx context.Context) (pgbackrest.Info, error)
 	Backup(ctx context.Context, repo int, full bool, progress pgbackrest.Progress) error
 	Remove(ctx context.Context, repo int, label string) error
 }
 
-// ArchiveLister is implemented by [pgbackrest.Runner].
+// ArchiveLister lists the WAL of one major version in a repository. [pgbackrest.Runner] implements it.
 type ArchiveLister interface {
 	Archive(ctx context.Context, repo int, archive string) (pgbackrest.Archive, error)
 }
@@ -43,6 +44,7 @@ func ReadInfo(ctx context.Context, engine Engine, repo int) (pgbackrest.Info, er
 	return info, nil
 }
 
+// ToAPIBackup converts pgBackRest's description of a backup.
 func ToAPIBackup(b pgbackrest.Backup) api.Backup {
 	return api.Backup{
 		Label: b.Label, Full: b.Full, Started: b.Start, Ended: b.Stop, Timeline: b.From.Timeline,

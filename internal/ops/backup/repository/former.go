@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"pgha/internal/ops/backup/settings"
 	"pgha/internal/pg/pgbackrest"
@@ -41,11 +40,9 @@ func (a *Access) FormerRepositories() (out []FormerRepository) {
 			return slices.Contains(a.n.DataNodes(), name) && a.NodeState(name).SilentFor < PeerSilenceTimeout
 		})
 		if v.UsesLocalRepos() && len(disks) == 0 {
-			continue
+			continue // its nodes have left or do not answer
 		}
-		if v.Secrets.Key.IsIdentity() && a.cachedSAS(sasScopeOf(v)).isDue(time.Now()) {
-			_ = a.RenewSAS(context.Background(), sasScopeOf(v)) // logs a failure; the previous SAS may still be valid
-		}
+		a.renewSASIfDue(context.Background(), v)
 		file := a.formerConfigPath(l)
 		if _, err := a.WriteConfig(file, v, func(c *pgbackrest.Config) {
 			if v.UsesLocalRepos() {
@@ -55,7 +52,8 @@ func (a *Access) FormerRepositories() (out []FormerRepository) {
 			a.n.Log.Warn("cannot configure a former backup repository", "place", v.DescribeLocation(), "err", err)
 			continue
 		}
-		out = append(out, FormerRepository{Reader{a.Runner(file), v.RepoNumber(a.n.Config.Name)}, v.DescribeLocation()})
+		reader := Reader{Runner: a.Runner(file), localRepo: v.RepoNumber(a.n.Config.Name)}
+		out = append(out, FormerRepository{Reader: reader, location: v.DescribeLocation()})
 	}
 	return out
 }

@@ -5,7 +5,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"pgha/internal/base/diskuse"
@@ -19,15 +18,19 @@ import (
 // blocks all archiving.
 const PeerSilenceTimeout = time.Minute
 
+// LocalDir returns the directory of a node's local repository. It is the same on all nodes.
 func LocalDir(n *node.Node) string { return filepath.Join(n.Paths.Backup(), "repo") }
 
+// HasLocalRepo is false if this node's local repository is known not to have been created yet.
 func (a *Access) HasLocalRepo() bool {
 	_, err := os.Stat(filepath.Join(LocalDir(a.n), a.n.State.ClusterID, "archive", pgbackrest.Stanza, "archive.info"))
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // localRepos returns the node-local repositories of the nodes that include accepts.
-func localRepos(n *node.Node, disks [settings.LocalRepoCount]string, retentionDays int, include func(name string) bool) (out []pgbackrest.Repo) {
+func localRepos(
+	n *node.Node, disks [settings.LocalRepoCount]string, retentionDays int, include func(name string) bool,
+) (out []pgbackrest.Repo) {
 	for i, name := range disks {
 		if name == "" || !include(name) {
 			continue
@@ -44,19 +47,23 @@ func localRepos(n *node.Node, disks [settings.LocalRepoCount]string, retentionDa
 	return out
 }
 
-// NodeState describes a node that has a node-local repository.
+// NodeState describes a node that has a local repository.
 type NodeState struct {
-	Self      bool
-	Ready     bool // its repository exists
-	SilentFor time.Duration
-	level     diskuse.Level
+	Self      bool          // it is this node, for which the next two fields are not set
+	Ready     bool          // its repository exists
+	SilentFor time.Duration // since its last report
+	level     diskuse.Level // of its disk
 }
+
+// IsAnswering reports whether the node has reported within the last few seconds. [PeerSilenceTimeout] allows a longer silence.
+func (s NodeState) IsAnswering() bool { return s.SilentFor < 2*PollInterval }
 
 // isAvailable reports whether the repository can be used. It may still lack room; see [decideLacksRoom].
 func (s NodeState) isAvailable() bool {
-	return s.Self || s.Ready && s.SilentFor < PeerSilenceTimeout
+	return s.Self || (s.Ready && s.SilentFor < PeerSilenceTimeout)
 }
 
+// NodeState returns what this node knows about the named one.
 func (a *Access) NodeState(name string) NodeState {
 	if name == a.n.Config.Name {
 		return NodeState{Self: true, level: a.Room.Level(name)}
@@ -79,6 +86,7 @@ func (a *Access) RejectsCertificate(peer string) bool {
 	return survey.Decide(peer).State == clocks.Wrong && a.n.Certs.Validity().Excludes(survey.Times[peer])
 }
 
+// ReceivesWAL reports whether the primary archives to the named node's local repository.
 func (a *Access) ReceivesWAL(v settings.Stored, name string) bool {
 	return a.NodeState(name).isAvailable() && !a.LacksRoom(v, name)
 }
@@ -87,8 +95,8 @@ func (a *Access) ReceivesWAL(v settings.Stored, name string) bool {
 // backup to the other repository can take days.
 func (a *Access) SingleRepoRunner(file string, v settings.Stored, repo int) (pgbackrest.Runner, error) {
 	_, err := a.WriteConfig(file, v, func(c *pgbackrest.Config) {
-		c.Repos = slices.DeleteFunc(localRepos(a.n, v.Disks, v.Settings.RetentionDays(), func(string) bool { return true }),
-			func(r pgbackrest.Repo) bool { return r.Number != repo })
+		isWanted := func(name string) bool { return v.RepoNumber(name) == repo }
+		c.Repos = localRepos(a.n, v.Disks, v.Settings.RetentionDays(), isWanted)
 		c.LockDir = filepath.Join(c.LockDir, "one")
 	})
 	return a.Runner(file), err

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"pgha/internal/pg/pgbackrest"
 )
@@ -14,32 +13,51 @@ import (
 // ownSuffix ends the name of the configuration file of [Access.OwnRepository].
 const ownSuffix = ".own"
 
-// OwnRepository opens the repository that this node reads without another node, or returns nil if there is none. It uses the
-// settings on disk and a configuration file of its own, because a node that is out of service does not reconcile.
+// OwnRepository opens the repository that this node can read without another node: the external one, or else the local one on its own
+// disk, in which case local is true. The runner is nil if backups are off or this node has no repository.
+//
+// It serves a node that is out of service. Such a node does not update the configuration file of archive_command, so the runner gets a
+// separate file, which is written from the cached settings.
 func (a *Access) OwnRepository(ctx context.Context) (_ *pgbackrest.Runner, local bool, err error) {
 	v, _ := a.settings.Get()
 	local = v.Settings.Store == ""
-	if !v.On || local && v.RepoNumber(a.n.Config.Name) == 0 {
+	hasRepository := !local || v.RepoNumber(a.n.Config.Name) != 0
+	if !v.On || !hasRepository {
 		return nil, false, nil
 	}
-	if v.Secrets.Key.IsIdentity() && a.cachedSAS(sasScopeOf(v)).isDue(time.Now()) {
-		_ = a.RenewSAS(ctx, sasScopeOf(v)) // logs a failure; the previous SAS may still be valid
+	a.renewSASIfDue(ctx, v)
+	runner := a.Runner(a.n.Paths.BackupConf() + ownSuffix)
+	repo, err := a.WriteConfig(runner.Config, v, keepOwnRepository)
+	if err != nil {
+		return &runner, local, err
 	}
-	r := a.Runner(a.n.Paths.BackupConf() + ownSuffix)
-	repo, err := a.WriteConfig(r.Config, v, func(c *pgbackrest.Config) {
-		c.Repos = slices.DeleteFunc(c.Repos, func(r pgbackrest.Repo) bool { return r.Host != "" })
-		c.Repos[0].Full = false
-	})
-	if err != nil || local {
-		return &r, local, err
-	}
-	if err := r.Ping(ctx, repo); err != nil {
-		return nil, false, err
-	}
-	if dir, ok := a.Dir(); ok { // pgBackRest takes a share that is not mounted for an empty repository
-		if _, err := os.Stat(filepath.Join(dir, a.n.State.ClusterID)); os.IsNotExist(err) {
-			return nil, false, fmt.Errorf("%s lacks this cluster's directory: mount the backup repository there", dir)
+	if !local {
+		if err := a.checkExternalReadable(ctx, runner, repo); err != nil {
+			return nil, false, err
 		}
 	}
-	return &r, false, nil
+	return &runner, local, nil
+}
+
+// keepOwnRepository removes the peer's local repository from a configuration, which leaves exactly one.
+func keepOwnRepository(c *pgbackrest.Config) {
+	isOnPeer := func(repo pgbackrest.Repo) bool { return repo.Host != "" }
+	c.Repos = slices.DeleteFunc(c.Repos, isOnPeer)
+	c.Repos[0].Full = false // Full diverts new WAL to the peer's repository, and there is none now
+}
+
+// checkExternalReadable returns an error if the external repository does not answer, or is a network share that is not mounted.
+// pgBackRest would take the empty mount point for an empty repository.
+func (a *Access) checkExternalReadable(ctx context.Context, runner pgbackrest.Runner, repo int) error {
+	if err := runner.Ping(ctx, repo); err != nil {
+		return err
+	}
+	dir, isDirectory := a.Dir()
+	if !isDirectory {
+		return nil
+	}
+	if _, err := os.Stat(filepath.Join(dir, a.n.State.ClusterID)); os.IsNotExist(err) {
+		return fmt.Errorf("%s lacks this cluster's directory: mount the backup repository there", dir)
+	}
+	return nil
 }

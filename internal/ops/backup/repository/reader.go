@@ -13,7 +13,7 @@ import (
 // Reader reads the repositories.
 type Reader struct {
 	pgbackrest.Runner
-	localRepo int
+	localRepo int // the number of this node's repository, or 0
 }
 
 // Info lists the repositories, this node's own first.
@@ -34,7 +34,7 @@ func (r Reader) Info(ctx context.Context) (pgbackrest.Info, error) {
 // LocalFirstReader returns a Reader that prefers this node's repository.
 func (a *Access) LocalFirstReader(r pgbackrest.Runner) Reader {
 	v, _ := a.settings.Get()
-	return Reader{r, v.RepoNumber(a.n.Config.Name)}
+	return Reader{Runner: r, localRepo: v.RepoNumber(a.n.Config.Name)}
 }
 
 // ReadArchived returns a small file of the WAL archive, such as a timeline's history.

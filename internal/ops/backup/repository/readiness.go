@@ -25,7 +25,8 @@ func (r *Readiness) markReady(name string) {
 	delete(r.retryAt, name)
 }
 
-// MarkUnready excludes a node's repository and delays its preparation until the given time.
+// MarkUnready excludes a node's repository from archiving until it has been prepared again. That may happen after until, or at once if
+// until is zero.
 func (r *Readiness) MarkUnready(name string, until time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -35,6 +36,7 @@ func (r *Readiness) MarkUnready(name string, until time.Time) {
 	r.retryAt[name] = until
 }
 
+// CanPrepare reports whether the delay that [Readiness.MarkUnready] has set is over.
 func (r *Readiness) CanPrepare(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

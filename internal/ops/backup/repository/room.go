@@ -38,7 +38,7 @@ func (r *Room) Record(name string, level diskuse.Level, now time.Time) bool {
 	defer r.mu.Unlock()
 	held := r.levels[name]
 	if level < held.level && now.Sub(held.at) < RoomDelay {
-		return false
+		return false // an improvement counts only after RoomDelay
 	}
 	if r.levels == nil {
 		r.levels = map[string]heldLevel{}
@@ -81,15 +81,17 @@ func (r *Room) Level(name string) diskuse.Level {
 	return r.levels[name].level
 }
 
-// decideLacksRoom reports whether WAL bypasses a repository, because another available one has more room. If all are about to fill, the
-// primary spares its peer; see [deletion.Facts.lastRepo].
+// decideLacksRoom reports whether WAL bypasses a repository, because another available one has more room. If all are about to fill, WAL
+// goes only to this node's repository, so that the peer's disk is spared. The disk guard then decides whether to suspend archiving.
 func decideLacksRoom(repo NodeState, all []NodeState) bool {
 	return slices.ContainsFunc(all, func(other NodeState) bool {
+		otherHasMoreRoom := other.isAvailable() && other.level < repo.level
 		sparesPeer := repo.level == diskuse.AboutToFill && other.Self && !repo.Self
-		return other.isAvailable() && other.level < repo.level || sparesPeer
+		return otherHasMoreRoom || sparesPeer
 	})
 }
 
+// LacksRoom reports whether WAL and backups bypass the named node's local repository, because its disk is too full.
 func (a *Access) LacksRoom(v settings.Stored, name string) bool {
 	var all []NodeState
 	for _, other := range v.RepoNodes() {

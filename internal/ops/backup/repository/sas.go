@@ -16,6 +16,8 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
+// With a managed identity, each node obtains a shared access signature (SAS) from Azure, which pgBackRest uses as its access key.
+
 const sasRequestTimeout = 20 * time.Second
 
 // SASScope is the repository and the managed identity for which a SAS is issued.
@@ -24,7 +26,9 @@ type SASScope struct {
 	Key   pgbackrest.Key `json:"key"`
 }
 
-func sasScopeOf(s settings.Stored) SASScope { return SASScope{s.Settings.Store, s.Secrets.Key} }
+func sasScopeOf(s settings.Stored) SASScope {
+	return SASScope{Store: s.Settings.Store, Key: s.Secrets.Key}
+}
 
 // Request obtains a new SAS from Azure. configDir is pgha's configuration directory.
 func (s SASScope) Request(ctx context.Context, configDir string) (azure.SAS, error) {
@@ -41,9 +45,14 @@ func (s SASScope) Request(ctx context.Context, configDir string) (azure.SAS, err
 	return metadata.NewSAS(ctx, s.Key.ClientID(), store.Container())
 }
 
-// Both are fractions of a SAS's lifetime: an hour and a day of 6 days. Early renewal leaves a long backup nearly the whole
-// lifetime, because a running pgBackRest does not read its configuration again.
-const renewalDivisor, warningDivisor = 144, 6
+// The ages of a SAS, as fractions of its lifetime of 6 days.
+const (
+	// renewalDivisor renews it after an hour. That leaves a long backup nearly the whole lifetime, because a running pgBackRest does
+	// not read its configuration again.
+	renewalDivisor = 144
+	// warningDivisor reports failed renewals after a day.
+	warningDivisor = 6
+)
 
 // The delays after a failed request, with and without a valid SAS.
 const sasRetryDelay, urgentSASRetryDelay = time.Minute, 5 * time.Second
@@ -61,10 +70,14 @@ type sasState struct {
 	failedAt time.Time
 }
 
+// isOlderThan reports whether 1/divisor of the lifetime has passed. It also holds without a SAS.
 func (s sasState) isOlderThan(divisor time.Duration, now time.Time) bool {
-	return now.Before(s.SAS.Issued) || now.Sub(s.SAS.Issued) >= s.SAS.Expires.Sub(s.SAS.Issued)/divisor
+	clockWasSetBack := now.Before(s.SAS.Issued)
+	lifetime := s.SAS.Expires.Sub(s.SAS.Issued)
+	return clockWasSetBack || now.Sub(s.SAS.Issued) >= lifetime/divisor
 }
 
+// isDue reports whether to request a new SAS now.
 func (s sasState) isDue(now time.Time) bool {
 	delay := sasRetryDelay
 	if !now.Before(s.SAS.Expires) {
@@ -95,6 +108,7 @@ type sasCache struct {
 // sasFile keeps the current repository's SAS across a reboot, after which the metadata service may be unavailable.
 func (a *Access) sasFile() string { return filepath.Join(a.n.Paths.Backup(), "sas.json") }
 
+// cachedSAS returns the state of a scope, which may have no SAS yet. The first call reads the saved SAS.
 func (a *Access) cachedSAS(scope SASScope) sasState {
 	a.sas.mu.Lock()
 	defer a.sas.mu.Unlock()
@@ -114,7 +128,8 @@ func (a *Access) cachedSAS(scope SASScope) sasState {
 func (a *Access) RenewSAS(ctx context.Context, scope SASScope) error {
 	sas, err := scope.Request(ctx, a.n.Paths.Etc)
 	s := sasState{Scope: scope, SAS: sas}
-	if before := a.cachedSAS(scope); err != nil {
+	before := a.cachedSAS(scope) // also creates the map
+	if err != nil {
 		if before.failure == nil {
 			a.n.Log.Warn("cannot obtain a SAS with the managed identity", "repository", scope.Store, "err", err)
 		}
@@ -124,6 +139,14 @@ func (a *Access) RenewSAS(ctx context.Context, scope SASScope) error {
 	defer a.sas.mu.Unlock()
 	a.sas.states[scope] = s
 	return err
+}
+
+// renewSASIfDue renews the SAS of v's repository, if that uses a managed identity. A failure is only logged, because the previous SAS
+// may still be valid.
+func (a *Access) renewSASIfDue(ctx context.Context, v settings.Stored) {
+	if v.Secrets.Key.IsIdentity() && a.cachedSAS(sasScopeOf(v)).isDue(time.Now()) {
+		_ = a.RenewSAS(ctx, sasScopeOf(v))
+	}
 }
 
 // ReconcileSAS saves the current repository's SAS and starts a renewal if one is due. A reconcile pass never waits for Azure.

@@ -15,7 +15,7 @@ import (
 
 // PrepareLocalRepo creates the named node's repository if it does not exist.
 func (a *Access) PrepareLocalRepo(ctx context.Context, v settings.Stored, name string) error {
-	a.prepareMu.Lock() // backup on calls this concurrently
+	a.prepareMu.Lock() // pgha backup on and the periodic maintenance may both call this
 	defer a.prepareMu.Unlock()
 	file := a.n.Paths.BackupConf() + ".prepare"
 	r, err := a.SingleRepoRunner(file, v, v.RepoNumber(name))
@@ -33,8 +33,9 @@ func (a *Access) PrepareLocalRepo(ctx context.Context, v settings.Stored, name s
 // backups were off or the repository was unreachable. It is then upgraded, and holds the WAL of both versions.
 func (a *Access) CreateStanza(ctx context.Context, r pgbackrest.Runner) error {
 	err := r.CreateStanza(ctx)
-	var e *pgbackrest.Error
-	if !errors.As(err, &e) || !strings.Contains(e.Output, "do not match") {
+	failure, ok := errors.AsType[*pgbackrest.Error](err)
+	holdsOtherDatabase := ok && strings.Contains(failure.Output, "do not match")
+	if !holdsOtherDatabase {
 		return err
 	}
 	if info, infoErr := r.Info(ctx); infoErr != nil || !decideOwnsRepo(info.Backups, a.n.World().MajorChangedAt) {
@@ -47,8 +48,8 @@ func (a *Access) CreateStanza(ctx context.Context, r pgbackrest.Runner) error {
 // majorChanged is the last change of major version, or zero. Later backups belong to another cluster, since a clone uses the same
 // path.
 func decideOwnsRepo(backups []pgbackrest.Backup, majorChanged time.Time) bool {
-	return !majorChanged.IsZero() &&
-		!slices.ContainsFunc(backups, func(backup pgbackrest.Backup) bool { return backup.Start.After(majorChanged) })
+	isLater := func(backup pgbackrest.Backup) bool { return backup.Start.After(majorChanged) }
+	return !majorChanged.IsZero() && !slices.ContainsFunc(backups, isLater)
 }
 
 // UpgradeStanza makes the repository accept the running database's WAL and backups after a change of major version. Earlier

@@ -9,14 +9,15 @@ import (
 )
 
 const (
-	// minClockStep is the least change of the primary's clock that a backup follows. A restore to a later time then need not replay
+	// minClockStep is the smallest step of the primary's clock that causes a backup. A restore to a later time then need not replay
 	// commits whose dates are out of order.
 	minClockStep = 10 * time.Second
 	// clockSettleTime delays scheduled backups after a step, which is often undone at once.
 	clockSettleTime = time.Minute
 )
 
-// clockStep returns how far the wall clock was set between two results of time.Now.
+// clockStep returns how far the wall clock was set between two results of time.Now: the difference between their distance on the wall
+// clock, which Round(0) selects, and on the monotonic clock.
 func clockStep(before, after time.Time) time.Duration {
 	return after.Round(0).Sub(before.Round(0)) - after.Sub(before)
 }
@@ -24,11 +25,11 @@ func clockStep(before, after time.Time) time.Duration {
 // noteClockStep discards what the scheduler concluded by the former time.
 func (rs *repoState) noteClockStep() {
 	rs.steppedAt, rs.lastBeforeStep = time.Now(), ""
-	rs.lastScan, rs.lastAttempt = time.Time{}, time.Time{}
+	rs.startOver()
 }
 
-// past replaces the time of an event in the future by the time at which it was first seen. One backup then follows the event, instead of
-// one after the other until its date.
+// past returns the time of an event, or the time at which the event was first seen if it is dated in the future. Otherwise every backup
+// would seem to precede the event, and another would be due until that date.
 func (rs *repoState) past(event, now time.Time) time.Time {
 	at, replaced := rs.replacedDates[event.Unix()]
 	if !replaced {

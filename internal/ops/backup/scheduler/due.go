@@ -44,12 +44,16 @@ func RetryDelay(consecutiveFailures int) time.Duration {
 
 // decideDue returns the kind of backup that is due. A backup missed for lack of a repository or a primary is taken as soon as possible.
 func decideDue(s settings.Timetable, h backupHistory, now time.Time) take.Kind {
+	awaitsRetry := h.lastAttempt.After(h.lastBackup) && now.Sub(h.lastAttempt) < RetryDelay(h.consecutiveFailures)
+	fullIsScheduled := h.lastFull.Before(s.Last(now, true))
+	backupIsScheduled := h.lastBackup.Before(s.Last(now, false))
+	tablespaceWaits := !h.newTablespace.IsZero() && now.Sub(h.newTablespace) >= tablespaceDelay
 	switch {
-	case h.lastAttempt.After(h.lastBackup) && now.Sub(h.lastAttempt) < RetryDelay(h.consecutiveFailures):
+	case awaitsRetry:
 		return take.KindNone
-	case h.lastFull.IsZero(), h.needsFull, h.lastFull.Before(s.Last(now, true)):
+	case h.lastFull.IsZero(), h.needsFull, fullIsScheduled:
 		return take.KindFull
-	case h.clockStepped, h.lastBackup.Before(s.Last(now, false)), !h.newTablespace.IsZero() && now.Sub(h.newTablespace) >= tablespaceDelay:
+	case h.clockStepped, backupIsScheduled, tablespaceWaits:
 		return take.KindIncremental
 	}
 	return take.KindNone

@@ -14,10 +14,11 @@ const replacementDelay = time.Minute
 // replacement schedules one full backup after a repository's newest backup has become suspect. If that one is suspect too, more would
 // not help until the evidence changes.
 type replacement struct {
-	usefulSince time.Time
-	taken       bool
+	usefulSince time.Time // since when a new backup would help; zero while it would not
+	taken       bool      // that backup has been taken
 }
 
+// isDue updates the state with the repository's newest backup, which may be nil, and reports whether to take the full backup now.
 func (r *replacement) isDue(newest *api.Backup, sourceIsIntact bool, now time.Time) bool {
 	switch {
 	case newest == nil || !newest.IsSuspect():

@@ -14,7 +14,8 @@ import (
 	"pgha/internal/ops/integrity"
 )
 
-// statusMark tells one published status from another. Their times cannot order them, because they are from different clocks.
+// statusMark identifies a published status, so that the scheduler notices one that another node has written. The time of a status is not
+// enough, because the nodes' clocks differ.
 type statusMark struct {
 	looked, from int64
 	last         string
@@ -35,27 +36,30 @@ func (s *Scheduler) scanIfDue(ctx context.Context, rs *repoState, v settings.Sto
 		wait = repository.RescanInterval
 	}
 	// A node that takes or deletes a backup publishes a status itself, which omits WAL gaps and other repositories.
-	if w := s.n.World().Backups; w != nil && w.On && markOf(*w) != rs.seen {
-		rs.seen = markOf(*w)
+	if current := s.n.World().Backups; current != nil && current.On && markOf(*current) != rs.seen {
+		rs.seen = markOf(*current)
 		if rs.seen != rs.published {
 			rs.lastScan, rs.lastFailure = time.Time{}, ""
-			if rs.node == "" {
-				rs.status = *w
+			if rs.isExternal() {
+				rs.status = *current
 			}
 		}
 	}
 	if count := s.inventory.CountTablespaces(); count != rs.tablespaces {
-		rs.tablespaces, rs.lastScan, rs.lastAttempt = count, time.Time{}, time.Time{}
+		rs.tablespaces = count
+		rs.startOver()
 	}
 	if evidence := integrity.BackupEvidence(s.n.World()); !slices.Equal(evidence, rs.evidence) {
 		rs.replacement.noteEvidence(rs.evidence, evidence)
-		rs.evidence, rs.lastScan, rs.lastAttempt = evidence, time.Time{}, time.Time{}
+		rs.evidence = evidence
+		rs.startOver()
 	}
 	if time.Since(rs.lastScan) >= wait || v != rs.settings {
 		rs.settings, rs.lastScan = v, time.Now()
 		s.scanRepo(ctx, rs, v)
 	}
-	if !rs.steppedAt.IsZero() && rs.lastBeforeStep == "" { // only now is a backup known that ran during the step
+	// The first scan after a clock step has also found a backup that was running during the step. A later one is due.
+	if !rs.steppedAt.IsZero() && rs.lastBeforeStep == "" {
 		rs.lastBeforeStep = cmp.Or(rs.newest, "none")
 	}
 }
@@ -66,7 +70,7 @@ func (s *Scheduler) scanRepo(ctx context.Context, rs *repoState, v settings.Stor
 	if engine == nil {
 		return
 	}
-	if rs.node != "" {
+	if !rs.isExternal() {
 		repo = rs.repo
 	}
 	info, err := repository.ReadInfo(ctx, engine, repo)
@@ -94,8 +98,9 @@ func (s *Scheduler) scanRepo(ctx context.Context, rs *repoState, v settings.Stor
 	s.n.ProblemContext(ctx, api.CodeBackupState, err)
 	found := inventory.Summarize(v, info.Backups, c.Gaps, 0, time.Now()).Gaps
 	newest := s.inventory.MarkSuspects(repository.SinceLastFull(info.Backups))
-	isDamaged := len(newest) > 0 && newest[0].DamagedWAL != ""
-	if !isDamaged && !slices.Equal(found, rs.unconfirmedGaps) {
+	hasDamagedWAL := len(newest) > 0 && newest[0].DamagedWAL != ""
+	gapsAreConfirmed := hasDamagedWAL || slices.Equal(found, rs.unconfirmedGaps)
+	if !gapsAreConfirmed {
 		c.Gaps = nil // a new primary may still archive the former primary's WAL
 	}
 	rs.unconfirmedGaps = found
@@ -112,7 +117,7 @@ func (s *Scheduler) scanRepo(ctx context.Context, rs *repoState, v settings.Stor
 // publishRepoStatus publishes the status of the external repository, or the merged status of the node-local repositories.
 func (s *Scheduler) publishRepoStatus(ctx context.Context, rs *repoState) {
 	status := rs.status
-	if rs.node != "" {
+	if !rs.isExternal() {
 		var all []api.Backups
 		for _, name := range slices.Sorted(maps.Keys(rs.all)) {
 			all = append(all, rs.all[name].status)

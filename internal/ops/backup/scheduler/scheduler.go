@@ -3,7 +3,8 @@
 // Invariants:
 //
 //   - Only the primary schedules, and it learns of earlier backups from the repository, so a failover neither skips nor repeats one.
-//   - No backup starts while the repository is unreadable, a restore or a change of major version is unfinished, or a clock is wrong.
+//   - No backup starts while the repository is unreadable, a clock is wrong, or a restore or a major upgrade may yet replace
+//     the database.
 package scheduler
 
 import (

@@ -78,6 +78,7 @@ func (c *Cache) Load() error {
 	return c.cacheSettings(s, 0)
 }
 
+// cacheSettings decrypts s into memory. rev is 0 for the copy from disk.
 func (c *Cache) cacheSettings(s Encrypted, rev int64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -99,7 +100,7 @@ func (c *Cache) Refresh(ctx context.Context, store *cluster.Reader, w *node.Worl
 		return err
 	}
 	if c.n.EncryptionKey == nil {
-		return nil
+		return nil // a witness cannot read the settings
 	}
 	var s Encrypted
 	rev, found, err := store.Value(ctx, KeySettings, &s)
@@ -133,7 +134,7 @@ func (c *Cache) adoptSettings(s Encrypted, rev int64, files Files) error {
 	}
 	after, _ := c.Get()
 	if _, err := os.Stat(c.n.Paths.BackupSettings()); err == nil && after == before {
-		return nil
+		return nil // the copy on disk is current
 	}
 	return errors.Join(c.saveSettings(s, files), files.RemoveForgottenConfigs(after))
 }
@@ -146,7 +147,7 @@ func (c *Cache) saveSettings(s Encrypted, files Files) error {
 	return fsx.WriteJSON(c.n.Paths.BackupSettings(), s, 0o600)
 }
 
-// Fetch does a quorum read, because the cache may predate the last command.
+// Fetch reads the settings with a quorum, because the cache may predate the last command. rev is 0 if none were ever stored.
 func (c *Cache) Fetch(ctx context.Context) (v Stored, rev int64, err error) {
 	store, err := c.n.Store()
 	if err != nil {
@@ -189,6 +190,7 @@ func (c *Cache) Put(ctx context.Context, v Stored, rev int64) error {
 	return nil
 }
 
+// EtcdKey returns the full name of a key below the cluster's prefix.
 func (c *Cache) EtcdKey(name string) string {
 	return cluster.NewStore(nil, c.n.State.ClusterID).Prefix() + name
 }
@@ -206,14 +208,17 @@ func (c *Cache) KeyExpiry() time.Time {
 // PostgreSQL retains WAL meanwhile. parameters are the cluster's PostgreSQL settings.
 func (c *Cache) ArchiveCommand(parameters map[string]string) string {
 	switch v, _ := c.Get(); {
-	case !v.On, v.Default && overridesArchiving(parameters):
+	case !v.On:
 		return ""
+	case v.Default && overridesArchiving(parameters):
+		return "" // the default backups yield to the operator's own archiver
 	case v.Paused:
 		return patroni.NoopArchiveCommand
 	}
 	return pgbackrest.PushCommand(c.n.Paths.BackupConf())
 }
 
+// IsArchiving reports whether backups are on and archiving is not suspended.
 func (c *Cache) IsArchiving() bool {
 	v, _ := c.Get()
 	return v.On && !v.Paused

@@ -8,17 +8,25 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// IsAutoEnablePending reports whether the default backups have yet to start. Right after init, only the bootstrap node knows.
+// The default backups are local backups that pgha turns on by itself if pgha init has requested them.
+
+// IsAutoEnablePending reports whether the default backups have yet to start.
 func (c *Cache) IsAutoEnablePending() bool {
-	status := c.n.World().Backups
-	return !c.IsSet() && (status == nil && c.n.State.Backups || status != nil && status.Awaited)
+	if c.IsSet() {
+		return false
+	}
+	if status := c.n.World().Backups; status != nil {
+		return status.Awaited
+	}
+	return c.n.State.Backups // until a status is published, only the node that ran pgha init knows of the request
 }
 
 // ConflictsWithArchiver reports whether the default backups conflict with the operator's archive settings. Configuring another
 // tool must not require knowing about the default backups.
 func (c *Cache) ConflictsWithArchiver() bool {
 	v, _ := c.Get()
-	return (v.On && v.Default || c.IsAutoEnablePending()) && overridesArchiving(c.n.World().Settings.Postgres)
+	usesDefault := (v.On && v.Default) || c.IsAutoEnablePending()
+	return usesDefault && overridesArchiving(c.n.World().Settings.Postgres)
 }
 
 // overridesArchiving reports whether the parameters configure another archiver or change archive_mode.

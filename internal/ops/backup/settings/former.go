@@ -4,6 +4,7 @@ import (
 	"slices"
 )
 
+// MaxFormerRepos is how many earlier repositories the settings remember.
 const MaxFormerRepos = 8
 
 // Location identifies a repository and holds its secrets. The zero value means no repository.
@@ -27,7 +28,8 @@ func (s Stored) Location() Location {
 func (s Stored) FormerRepos() []Location {
 	// Older versions do not record former repositories, but keep Disks after a change to another repository.
 	all := distinct(slices.Concat([]Location{s.Location()}, s.Former[:], []Location{{Disks: s.Disks}}))
-	all = slices.DeleteFunc(all, func(l Location) bool { return s.On && l.Settings.Store == s.Settings.Store })
+	receivesWAL := func(l Location) bool { return s.On && l.Settings.Store == s.Settings.Store }
+	all = slices.DeleteFunc(all, receivesWAL)
 	if s.RemoteDisks != [LocalRepoCount]string{} {
 		all = append(all, Location{Disks: s.RemoteDisks, Remote: true})
 	}
@@ -41,10 +43,11 @@ func DecideFormer(before, next Stored) (out [MaxFormerRepos]Location) {
 	return out
 }
 
-// distinct keeps the first entry for each repository.
+// distinct keeps the first entry for each repository, and drops zero entries.
 func distinct(all []Location) (out []Location) {
 	for _, l := range all {
-		if l != (Location{}) && !slices.ContainsFunc(out, func(o Location) bool { return o.Settings.Store == l.Settings.Store }) {
+		isRepeated := slices.ContainsFunc(out, func(earlier Location) bool { return earlier.Settings.Store == l.Settings.Store })
+		if l != (Location{}) && !isRepeated {
 			out = append(out, l)
 		}
 	}

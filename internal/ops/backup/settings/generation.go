@@ -10,12 +10,13 @@ import (
 	"pgha/internal/ops/backup/dates"
 )
 
-// These methods serve the start of a generation. They need no quorum, and work on a fenced node.
+// Package recovery calls these methods when it starts a new generation of the cluster, as after the loss of the quorum. They use only
+// the cached settings, and so work on a fenced node.
 
 // HasExternalRepository reports whether hosts outside the cluster can reach its repository.
 func (c *Cache) HasExternalRepository() bool {
 	v, _ := c.Get()
-	return v.On && v.Settings.Store != ""
+	return v.IsOnWithExternalRepo()
 }
 
 // RestartWindowOps returns the etcd writes for data that has left the archive's history: the restorable period begins again, with

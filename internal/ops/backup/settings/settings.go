@@ -40,8 +40,13 @@ const (
 	defaultLocalFullDays      = "sun,wed" // the disk must hold all WAL since the second-newest full backup
 	defaultRetentionDays      = 14
 	defaultLocalRetentionDays = 3
-	MaxRetentionDays          = 3650
+)
 
+// MaxRetentionDays is the longest retention.
+const MaxRetentionDays = 3650
+
+// Values of [Settings.From].
+const (
 	fromReplica = "replica"
 	FromPrimary = "primary"
 )

@@ -15,6 +15,7 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
+// loadStatus reads the published status, and the evidence against suspect backups, into w.
 func loadStatus(ctx context.Context, store *cluster.Reader, w *node.World) error {
 	var status *api.Backups // stays nil without the key
 	if _, _, err := store.Value(ctx, KeyStatus, &status); err != nil {
@@ -44,12 +45,15 @@ func (c *Cache) PublishStatus(ctx context.Context, status api.Backups) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	for {
+	for { // repeats if the settings change between their check and the write
 		var unchanged []clientv3.Cmp
 		if status.On || status.Awaited {
 			v, rev, err := c.Fetch(ctx)
-			if err != nil || status.On && (!v.On || v.Paused && !status.Paused) || status.Awaited && rev != 0 {
+			if err != nil {
 				return err
+			}
+			if isOutdated(status, v, rev) {
+				return nil
 			}
 			unchanged = []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(c.EtcdKey(KeySettings)), "=", rev)}
 		}
@@ -63,4 +67,12 @@ func (c *Cache) PublishStatus(ctx context.Context, status api.Backups) error {
 			return nil
 		}
 	}
+}
+
+// isOutdated reports whether a status contradicts the settings v, whose revision is 0 if none were ever stored.
+func isOutdated(status api.Backups, v Stored, rev int64) bool {
+	wereTurnedOff := status.On && !v.On
+	wereSuspended := status.On && v.Paused && !status.Paused
+	wereConfigured := status.Awaited && rev != 0 // the default backups are no longer awaited
+	return wereTurnedOff || wereSuspended || wereConfigured
 }

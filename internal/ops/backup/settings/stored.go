@@ -10,6 +10,7 @@ import (
 	"pgha/internal/ops"
 )
 
+// LocalRepoCount is the number of data nodes that have a local repository if there is no external one.
 const LocalRepoCount = 2
 
 // Stored is the cluster's persistent backup configuration.
@@ -22,7 +23,8 @@ type Stored struct {
 	Disks [LocalRepoCount]string `json:"disks,omitzero"`
 	// RemoteDisks is the value of Disks before the last site move.
 	RemoteDisks [LocalRepoCount]string `json:"remote_disks,omitzero"`
-	// MovedAt equals Since if a site move or the end of a suspension, and not pgha backup on, began the archiving.
+	// MovedAt equals Since if pgha itself began the archiving, as after a site move or a suspension. The scheduler then takes the
+	// first backup at once, instead of leaving it to pgha backup on.
 	MovedAt time.Time `json:"moved_at,omitzero"`
 	// Since is the start of uninterrupted archiving to this repository. Older backups cannot be restored to a later time.
 	Since time.Time `json:"since"`
@@ -36,9 +38,13 @@ type Stored struct {
 	Former [MaxFormerRepos]Location `json:"former,omitzero"`
 }
 
+// UsesLocalRepos reports whether the repositories are on the data nodes' own disks. It also holds after backups were turned off.
 func (s Stored) UsesLocalRepos() bool {
 	return s.Settings.Store == "" && s.Disks != [LocalRepoCount]string{}
 }
+
+// IsOnWithExternalRepo reports whether backups are on and use an external repository.
+func (s Stored) IsOnWithExternalRepo() bool { return s.On && s.Settings.Store != "" }
 
 // RepoNumber returns the number of a node's local repository, or 0 if it has none.
 func (s Stored) RepoNumber(name string) int { return slices.Index(s.Disks[:], name) + 1 }
@@ -59,18 +65,21 @@ func (s Stored) DescribeLocation() string {
 	return "on the disks of " + strings.Join(s.RepoNodes(), " and ")
 }
 
-// Encrypted is the format in etcd, and on disk for a start without a quorum.
+// Encrypted is the format in etcd, and on disk for a start without a quorum. [ops.SealedState] cannot replace it, because that stores the
+// ciphertext without the enclosing object.
 type Encrypted struct {
 	Sealed ops.Sealed[Stored] `json:"sealed"`
 }
 
+// Encrypt seals the settings with the data nodes' key.
 func (s Stored) Encrypt(key cluster.SealingKey, clusterID string) (Encrypted, error) {
 	data, err := ops.Seal(key, clusterID, KeySettings, s)
-	return Encrypted{data}, err
+	return Encrypted{Sealed: data}, err
 }
 
-func (s Encrypted) Decrypt(key cluster.SealingKey, clusterID string) (v Stored, err error) {
-	v, err = s.Sealed.Open(key, clusterID, KeySettings)
+// Decrypt reverses [Stored.Encrypt].
+func (e Encrypted) Decrypt(key cluster.SealingKey, clusterID string) (v Stored, err error) {
+	v, err = e.Sealed.Open(key, clusterID, KeySettings)
 	if err != nil {
 		return v, fmt.Errorf("read the backup settings: %w", err)
 	}

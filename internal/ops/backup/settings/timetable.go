@@ -17,7 +17,7 @@ type Timetable struct {
 
 var weekdays = []string{"sun", "mon", "tue", "wed", "thu", "fri", "sat"}
 
-// Timetable parses the backup times and delays them by jitter; see ScheduleJitter.
+// Timetable parses the backup times and delays them by jitter; see [Cache.ScheduleJitter].
 func (s Settings) Timetable(jitter time.Duration) (Timetable, error) {
 	var out Timetable
 	at, err := time.Parse("15:04", cmp.Or(s.At, defaultAt))
@@ -37,11 +37,13 @@ func (s Settings) Timetable(jitter time.Duration) (Timetable, error) {
 
 // Last returns the latest scheduled time that is not after now, optionally of a full backup.
 func (t Timetable) Last(now time.Time, full bool) time.Time {
+	const maxDaysAgo = 14 // ends the search in a timetable without full backups
 	for daysAgo := 0; ; daysAgo++ {
 		day := time.Date(now.Year(), now.Month(), now.Day()-daysAgo, 0, 0, 0, 0, now.Location())
 		// Use wall-clock time, also across a DST change.
 		at := time.Date(day.Year(), day.Month(), day.Day(), 0, 0, int(t.at/time.Second), 0, now.Location())
-		if !at.After(now) && (!full || t.full[day.Weekday()]) || daysAgo > 14 {
+		isWantedKind := !full || t.full[day.Weekday()]
+		if (isWantedKind && !at.After(now)) || daysAgo > maxDaysAgo {
 			return at
 		}
 	}

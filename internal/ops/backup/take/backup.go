@@ -16,7 +16,8 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// TakeBackup takes a backup on this host, if there is enough free space.
+// TakeBackup runs [BackupTask]. It takes a backup on this host if there is enough free space, checks it, deletes the expired backups,
+// publishes the status and stores the recovery bundle.
 func (t *Taker) TakeBackup(ctx context.Context, req Request) (api.Backup, error) {
 	engine, repo := t.repos.Engine()
 	if engine == nil {
@@ -77,14 +78,16 @@ func (t *Taker) backUpIfSpace(ctx context.Context, engine repository.Engine, rep
 	paced, stop := t.n.PaceWork(claim.Bind(ctx), decideShare(req, size, before))
 	err = t.forThisNode(engine).Backup(paced, repo, req.Full, t.running.setProgress)
 	stop()
-	if err != nil && claim.Err() != nil {
+	if wasGivenUp := claim.Err() != nil; err != nil && wasGivenUp { // the disk guard needed the space
 		defer claim.Release()
 		return errors.Join(claim.Err(), t.deleter.RemoveUnfinished(ctx, engine, repo))
 	}
 	claim.Release()
 	asFull := Request{Full: true, Routine: req.Routine}
 	if e, ok := errors.AsType[*pgbackrest.Error](err); ok && !req.Full && e.IsLabelRefused() {
-		return t.backUpIfSpace(ctx, engine, repo, asFull) // an incremental label begins with that of its base, which no zone changes
+		// Labels must sort in the order of the backups. An incremental label begins with that of its base, so only a full backup
+		// can get one that sorts last.
+		return t.backUpIfSpace(ctx, engine, repo, asFull)
 	}
 	if !req.Full && needsFullBackup(err, before) {
 		t.n.Log.Warn("the incremental backup cannot read a block map of an earlier backup: taking a full backup", "err", err)
@@ -108,9 +111,9 @@ func explainRepoFull(err error, free int64, segment uint64) error {
 
 // needsFullBackup reports whether an incremental backup failed at a block map of an earlier backup, as all later ones would.
 func needsFullBackup(err error, earlier []pgbackrest.Backup) bool {
-	var e *pgbackrest.Error
-	return errors.As(err, &e) && e.IsBlockMapUnreadable() &&
-		slices.ContainsFunc(earlier, func(b pgbackrest.Backup) bool { return b.Blocks })
+	failure, ok := errors.AsType[*pgbackrest.Error](err)
+	hasBlockMaps := slices.ContainsFunc(earlier, func(b pgbackrest.Backup) bool { return b.Blocks })
+	return ok && failure.IsBlockMapUnreadable() && hasBlockMaps
 }
 
 // hasSuspectBase reports whether an incremental backup on this node would be suspect, and a full one would not.
@@ -123,12 +126,13 @@ func (t *Taker) hasSuspectBase(ctx context.Context, engine repository.Engine, re
 	return err == nil && len(backups) > 0 && backups[len(backups)-1].Suspect != ""
 }
 
-// DecideSourceIntact reports whether a backup on a node would read data without known damage. "" is the node that [decideNode] chooses.
-// Any backup may read the primary's files.
+// DecideSourceIntact reports whether a backup on the named node would read data without known damage. The primary always counts, because
+// any backup may read its files. name is "" if the node is chosen later, which avoids damaged replicas.
 func DecideSourceIntact(w node.World, name string) bool {
 	primary := w.Data[w.View.Leader]
-	if b := w.Backups; b != nil && b.Check != nil && b.Check.Damaged && !primary.Intact.After(b.Check.Started) {
-		return false // the live data may have the same damage
+	checkHasFailed := w.Backups != nil && w.Backups.Check != nil && w.Backups.Check.Damaged
+	if checkHasFailed && !primary.Intact.After(w.Backups.Check.Started) {
+		return false // the live data may have the damage that the restore check found, and has not been verified since
 	}
 	return !primary.IsDamaged() && !w.Data[name].IsDamaged()
 }

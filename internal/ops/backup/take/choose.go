@@ -85,7 +85,9 @@ func decideNode(o observation, from string) (string, error) {
 		s := o.nodes[m.Name]
 		follows := m.Postgres == api.Replica && m.Streaming && (m.Sync || o.Async)
 		knowsTime := o.clocks.Decide(m.Name).State != clocks.Wrong
-		if follows && knowsTime && s.On && s.AsksPrimary && m.Maintenance == nil && !m.Data.IsDamaged() {
+		canBackUp := s.On && s.AsksPrimary
+		isFit := knowsTime && m.Maintenance == nil && !m.Data.IsDamaged()
+		if follows && canBackUp && isFit {
 			return m.Name, nil
 		}
 	}

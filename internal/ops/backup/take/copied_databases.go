@@ -39,8 +39,11 @@ func (t *Taker) readDatabaseVersions(ctx context.Context) (versions string) {
 // backup's WAL. A restore makes the same check, in case this one is interrupted.
 func (t *Taker) checkCopiedDatabases(ctx context.Context, engine repository.Engine, repo int, before string) error {
 	fetcher, ok := engine.(walFetcher)
-	if !ok || before != "" && before == t.readDatabaseVersions(ctx) {
+	if !ok {
 		return nil
+	}
+	if before != "" && before == t.readDatabaseVersions(ctx) {
+		return nil // no database was created or moved during the backup
 	}
 	info, err := repository.ReadInfo(ctx, engine, repo)
 	if err != nil || len(info.Backups) == 0 {

@@ -41,17 +41,18 @@ func (e nodeEngine) Backup(ctx context.Context, repo int, full bool, progress pg
 		return err
 	}
 	e.Blocks, e.ArchiveTimeout = e.taker.canUseBlocks(ctx), archiveTimeout(size)
-	e.Primary = e.Source
+	e.Primary = e.Source // unless another node is the primary
 	if primary != nil {
 		e.Primary = primary.Host
 	}
-	if primary != nil && primary.CopyFiles {
+	if primary != nil && primary.CopyFiles { // this replica does not stream, so the primary's files are copied
 		e.Source = primary.Host
 	}
 	if primary == nil && !v.UsesLocalRepos() {
 		return e.Runner.Backup(ctx, repo, full, progress)
 	}
-	// pgBackRest cannot back up to a repository on another host.
+	// The backup needs its own configuration, which names the primary and only the target repository: pgBackRest cannot back up to a
+	// repository on another host.
 	file := e.taker.n.Paths.BackupConf() + ".make"
 	if _, err := e.taker.repos.WriteConfig(file, v, func(c *pgbackrest.Config) {
 		c.Repos = slices.DeleteFunc(c.Repos, func(r pgbackrest.Repo) bool { return r.Number != repo })
@@ -72,6 +73,9 @@ func (e nodeEngine) Backup(ctx context.Context, repo int, full bool, progress pg
 	return withRestartpoints(ctx, e.taker.requestRestartpoint, progress, backUp)
 }
 
+// remotePrimarySQL returns the data directory, and whether the replica $1 is not streaming.
+const remotePrimarySQL = "SELECT current_setting('data_directory'), NOT EXISTS (SELECT FROM pg_stat_replication WHERE application_name = $1 AND state = 'streaming')"
+
 // remotePrimary returns the primary if it is another node, or nil.
 func (t *Taker) remotePrimary(ctx context.Context) (*pgbackrest.Primary, error) {
 	leader := t.n.World().View.Leader
@@ -88,8 +92,7 @@ func (t *Taker) remotePrimary(ctx context.Context) (*pgbackrest.Primary, error) 
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 	p := pgbackrest.Primary{Host: member.Name}
-	err = c.QueryRow(ctx, "SELECT current_setting('data_directory'), NOT EXISTS (SELECT FROM pg_stat_replication WHERE application_name = $1 AND state = 'streaming')", t.n.Config.Name).
-		Scan(&p.DataDir, &p.CopyFiles)
+	err = c.QueryRow(ctx, remotePrimarySQL, t.n.Config.Name).Scan(&p.DataDir, &p.CopyFiles)
 	if err != nil {
 		return nil, fmt.Errorf("query PostgreSQL on %s: %w", member.Name, err)
 	}

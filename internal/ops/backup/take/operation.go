@@ -17,8 +17,10 @@ import (
 	"pgha/internal/ops/integrity"
 )
 
+// Kind is the type of a backup.
 type Kind string
 
+// The kinds of backups. KindNone means that none is to be taken.
 const (
 	KindNone        Kind = ""
 	KindFull        Kind = "full"
@@ -75,6 +77,7 @@ func (t *Taker) runBackup(ctx context.Context, n *node.Node, r *ops.Run, req api
 	return t.BackUpToExternalRepo(ctx, n, r, req)
 }
 
+// BackUpToExternalRepo chooses one node and takes the backup there.
 func (t *Taker) BackUpToExternalRepo(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupRequest) (api.BackupResult, error) {
 	o, err := t.observe(ctx, n)
 	if err != nil {
@@ -101,11 +104,13 @@ func (t *Taker) backUpToLocalRepos(
 		if req.Node != "" && req.Node != name {
 			continue
 		}
-		s, active := states[name]
-		if !active { // its repository is about to move
+		s, inActiveSite := states[name]
+		if !inActiveSite { // its repository is about to move
 			continue
 		}
-		if errors.As(s.Err, new(*cluster.Error)) || s.Err != nil && req.Node != "" {
+		hasRefused := errors.As(s.Err, new(*cluster.Error))
+		isOnlyTarget := req.Node != ""
+		if s.Err != nil && (hasRefused || isOnlyTarget) {
 			errs = append(errs, fmt.Errorf("%s: %w", name, s.Err))
 			continue
 		}
@@ -130,7 +135,8 @@ func (t *Taker) backUpToLocalRepos(
 			return out, err
 		}
 		kind := KindIncremental
-		if req.Full || !slices.ContainsFunc(s.Value.Backups, func(backup api.Backup) bool { return backup.Full }) {
+		hasFull := slices.ContainsFunc(s.Value.Backups, func(backup api.Backup) bool { return backup.Full })
+		if req.Full || !hasFull {
 			kind = KindFull
 		}
 		backup, err := BackUpOnNode(ctx, n, r, member, kind)
@@ -165,7 +171,7 @@ func BackUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Membe
 	if err != nil {
 		return out, err
 	}
-	r.IfAborted("") // the backup of another node may have failed
+	r.IfAborted("") // this backup is complete, even if that of another node fails later
 	if backup.Full && kind == KindIncremental {
 		kind = KindFull
 		r.Report("%s: took a full backup, because no earlier backup could serve as the base", name)

@@ -53,5 +53,7 @@ func decideShare(req Request, databaseBytes int64, earlier []pgbackrest.Backup) 
 // archiveTimeout returns how long a backup waits for a backlog of WAL: one minute, and another for each GB of the database.
 // A small backup is cheap to repeat, so it reports broken archiving early.
 func archiveTimeout(databaseBytes int64) time.Duration {
-	return time.Duration(min(1+databaseBytes>>30, 20)) * time.Minute
+	const maxMinutes = 20
+	gigabytes := databaseBytes >> 30
+	return time.Duration(min(1+gigabytes, maxMinutes)) * time.Minute
 }
