@@ -95,7 +95,7 @@ func (d *Daemon) backupDeps() backup.Deps {
 		},
 		State: d.recovery.ExportBundle, Generation: d.selfFence.Generation, ObserveGeneration: d.selfFence.ObserveGeneration,
 		Executable: d.image.Installed,
-		Install:    d.programs.InstallPgBackRest, OlderClaims: sidecopy.OlderClaims,
+		Programs:   d.programs, OlderClaims: sidecopy.OlderClaims,
 		DatabaseSize: func(ctx context.Context) (size int64, err error) {
 			self, err := d.Member(d.Config.Name)
 			if err != nil {

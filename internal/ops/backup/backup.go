@@ -25,6 +25,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/node"
+	"pgha/internal/node/programs"
 	"pgha/internal/node/selffence"
 	"pgha/internal/ops/backup/archiving"
 	"pgha/internal/ops/backup/channel"
@@ -49,8 +50,8 @@ type Deps struct {
 	Command func(ctx context.Context, path string, args ...string) *exec.Cmd
 	// Executable is a path to pgha that the PostgreSQL user can run.
 	Executable string
-	// Install installs pgBackRest if it is missing.
-	Install func(context.Context) error
+	// Programs installs pgBackRest.
+	Programs *programs.Manager
 	// DatabaseSize returns the size in bytes.
 	DatabaseSize func(context.Context) (int64, error)
 	// OlderClaims infers the claims of a node whose version declares none.
@@ -81,8 +82,8 @@ type Manager struct {
 	scheduler    *scheduler.Scheduler
 	enabler      *enable.Enabler
 
-	install    func(context.Context) error // installs pgBackRest
-	installing atomic.Bool
+	programs   *programs.Manager
+	installing atomic.Bool // pgBackRest is being installed in the background
 }
 
 // New returns a Manager. It starts no background work.
@@ -91,7 +92,7 @@ func New(n *node.Node, deps Deps) *Manager {
 	repos := repository.New(n, cache, repository.Deps{
 		User: deps.User, Command: deps.Command, Executable: deps.Executable, DatabaseSize: deps.DatabaseSize,
 	})
-	m := &Manager{n: n, settings: cache, repos: repos, install: deps.Install}
+	m := &Manager{n: n, settings: cache, repos: repos, programs: deps.Programs}
 	m.archiver = archiving.New(n, cache)
 	m.channel = channel.New(n, cache, repos)
 	m.local = localrepo.New(n, cache, repos)
@@ -102,6 +103,6 @@ func New(n *node.Node, deps Deps) *Manager {
 	m.otherWriters = otherwriter.New(n, cache, repos, m.bundles, deps.Generation, deps.ObserveGeneration)
 	m.taker = take.New(n, cache, repos, m.deleter, m.inventory, m.bundles)
 	m.scheduler = scheduler.New(n, cache, repos, m.inventory, m.otherWriters, m.taker, deps.Generation)
-	m.enabler = enable.New(n, cache, repos, m.local, m.taker, deps.Install)
+	m.enabler = enable.New(n, cache, repos, m.local, m.taker, deps.Programs)
 	return m
 }

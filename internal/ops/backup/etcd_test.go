@@ -39,7 +39,8 @@ func TestSettingsInEtcd(t *testing.T) {
 		t.Error("there are backups, and nobody has switched them on")
 	}
 
-	on := settings.Stored{On: true, Settings: settings.Settings{Store: "file:///mnt/store"}, Secrets: settings.Secrets{Passphrase: "the passphrase"}}
+	on := settings.Stored{On: true, Settings: settings.Settings{Store: "file:///mnt/store"},
+		Secrets: settings.Secrets{Passphrase: "the passphrase"}}
 	must.Succeed(t, b.settings.Put(ctx, on, 0))
 	var refusal *cluster.Error
 	if err := b.settings.Put(ctx, on, 0); !errors.As(err, &refusal) || refusal.Code != cluster.CodeConflict {

@@ -88,7 +88,8 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	b := New(n,
 		Deps{User: func() *syscall.Credential { return user }, DatabaseSize: func(context.Context) (int64, error) { return 1 << 20, nil }})
 
-	req := enable.ConnectRequest{Settings: settings.Settings{Store: "file://" + store}, Secrets: settings.Secrets{Passphrase: "open sesame"}}
+	req := enable.ConnectRequest{Settings: settings.Settings{Store: "file://" + store},
+		Secrets: settings.Secrets{Passphrase: "open sesame"}}
 	_, err = b.enabler.ConnectRepo(t.Context(), req)
 	errtest.Check(t, "a directory that the primary has not prepared", err, "the repository is empty")
 	req.Create = true
@@ -150,7 +151,8 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	awaitBacklog("WAL that waits", func(n int, last string) bool { return n > 0 && last < newest })
 	chown(store, user)
 	awaitBacklog("WAL that is stored", func(n int, last string) bool { return n == 0 && last >= newest })
-	gaps, _, err := inventory.FindGaps(t.Context(), b.repos.Runner(paths.BackupConf()), repository.External, mustInfo(t, b).Backups, archiving.SegmentSize(data))
+	gaps, _, err := inventory.FindGaps(t.Context(), b.repos.Runner(paths.BackupConf()), repository.External, mustInfo(t, b).Backups,
+		archiving.SegmentSize(data))
 	if err != nil || len(gaps) > 0 {
 		t.Errorf("WAL is missing: %+v, %v", gaps, err)
 	}

@@ -204,7 +204,8 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	restored := filepath.Join(socket, "restored")
 	must.Succeed(t, b.repos.FormerRepositories()[0].Restore(t.Context(), pgbackrest.RestoreOptions{Repo: 2, Dir: restored}, nil))
 	must.Succeed(t, b.repos.FormerRepositories()[0].Get(t.Context(), 2, missed.String(), filepath.Join(restored, "segment")))
-	_, err = other.channel.StartRemote(t.Context(), pgbackrest.RemoteRequest{Verb: "archive-push", Type: pgbackrest.RemoteRepo, Repo: 2, ID: "1-a"})
+	_, err = other.channel.StartRemote(t.Context(),
+		pgbackrest.RemoteRequest{Verb: "archive-push", Type: pgbackrest.RemoteRepo, Repo: 2, ID: "1-a"})
 	errtest.Check(t, "archiving to a former repository", err, "backups are off")
 	segment := filepath.Join(restored, missed.String())
 	must.Succeed(t, os.Rename(filepath.Join(restored, "segment"), segment))

@@ -47,7 +47,7 @@ func (m *Manager) installInBackground(ctx context.Context) {
 	}
 	go func() {
 		defer m.installing.Store(false)
-		err := m.install(ctx)
+		err := m.programs.InstallPgBackRest(ctx)
 		m.n.ProblemContext(ctx, api.CodeBackupInstall, err)
 		if err != nil {
 			poll.Sleep(ctx, installRetryDelay)

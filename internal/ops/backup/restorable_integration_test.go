@@ -72,7 +72,8 @@ func TestRepositoryLifecycle(t *testing.T) {
 	configure := func(on bool, name string) {
 		_, rev := b.settings.Get()
 		must.Succeed(t, b.settings.Put(ctx,
-			settings.Stored{On: on, Settings: settings.Settings{Store: "file://" + dir + "/" + name}, Secrets: settings.Secrets{Passphrase: name}}, rev))
+			settings.Stored{On: on, Settings: settings.Settings{Store: "file://" + dir + "/" + name},
+				Secrets: settings.Secrets{Passphrase: name}}, rev))
 		refresh(t, b)
 		must.Succeed(t, b.Reconcile(ctx))
 	}
@@ -144,7 +145,8 @@ func TestRepositoryLifecycle(t *testing.T) {
 	}
 	claim.Release()
 	for b.deleter.ReclaimSpace(ctx, func() deletion.Facts {
-		return deletion.Facts{Retention: dates.Day, Now: time.Now().Add(100 * dates.Day), Clock: clocks.Verdict{State: clocks.Confirmed}, Shortfall: 1}
+		return deletion.Facts{Retention: dates.Day, Now: time.Now().Add(100 * dates.Day),
+			Clock: clocks.Verdict{State: clocks.Confirmed}, Shortfall: 1}
 	}) {
 		t.Log("a backup was deleted")
 	}

@@ -22,7 +22,8 @@ import (
 // NewNode returns a data node n1, the only member of its cluster, with its backup settings and its access to a fake repository that has
 // free bytes. With a nil engine, backups are off.
 func NewNode(engine *Engine, free int64) (*node.Node, *settings.Cache, *repository.Access) {
-	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData}, config.State{}, slog.New(slog.DiscardHandler), node.Deps{})
+	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData}, config.State{},
+		slog.New(slog.DiscardHandler), node.Deps{})
 	n.SetWorld(node.World{ViewFresh: true, Members: []cluster.Member{{Name: "n1", Role: cluster.RoleData}}})
 	cache := settings.NewCache(n)
 	repos := repository.New(n, cache, repository.Deps{})

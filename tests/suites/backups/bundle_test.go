@@ -40,7 +40,8 @@ func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 	clustertest.Must(t, r.CreateApp(timeoutCtx(t, waitTimeout), "n1"))
 	repoDir, movedDir := clustertest.RepositoryDir(t), clustertest.RepositoryDir(t)
 	r.MustRun(t, "n1", "backup", "on", "--yes", "--at", clustertest.DistantBackupTime(), "file://"+repoDir)
-	key, err := recoverybundle.ParseRecoveryKey(r.MustRun(t, "n2", "backup", "key")) // n2's bundle stays in the repository, and becomes outdated
+	// n2's bundle stays in the repository, and becomes outdated
+	key, err := recoverybundle.ParseRecoveryKey(r.MustRun(t, "n2", "backup", "key"))
 	clustertest.Must(t, err)
 
 	r.Query(t, "n1", "CREATE TABLE orders AS SELECT generate_series(1, 100) AS id")

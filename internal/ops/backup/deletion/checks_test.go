@@ -53,7 +53,7 @@ func deleteForSpace(ctx context.Context, m *Deleter, engine *outlineEngine, back
 	}
 	for count := int64(len(backups)); count > 0 && err == nil && len(engine.deleted) == 0; count-- {
 		engine.ownReads = 0
-		_, _, err = m.applyDeletion(ctx, engine, backups, func() Facts { return Facts{Shortfall: count * backuptest.GB} })
+		_, _, err = m.applyDeletion(ctx, engine, backups, func() Facts { return Facts{Shortfall: count * gb} })
 	}
 	return strings.Join(engine.deleted, " "), err
 }
@@ -97,7 +97,7 @@ func TestUnfinishedCheckKeepsBackups(t *testing.T) {
 }
 
 func TestDamagedEvidenceDelaysExpiry(t *testing.T) {
-	byAge := Facts{Retention: dates.Day, Now: backuptest.OnDay(9), Clock: clocks.Verdict{State: clocks.Confirmed}}
+	byAge := Facts{Retention: dates.Day, Now: onDay(9), Clock: clocks.Verdict{State: clocks.Confirmed}}
 	for _, tc := range []struct {
 		name, backups string
 		reason        Facts
@@ -105,14 +105,17 @@ func TestDamagedEvidenceDelaysExpiry(t *testing.T) {
 	}{
 		{"it may be about the newest backup", "F1 F2 F3 I5", byAge, "", "they expire after pgha backup now --full"},
 		{"a full backup has followed", "F1 F2 F3 F5", byAge, "F1 F2", ""},
-		{"that backup lacks room", "F1 F2 F3", Facts{Shortfall: backuptest.GB}, "F1", ""},
+		{"that backup lacks room", "F1 F2 F3", Facts{Shortfall: gb}, "F1", ""},
 	} {
 		_, m := newNode(nil, -1)
 		backups := backuptest.OnFirstTimeline(tc.backups)
 		for i := range backups {
 			backups[i].Repo = 1
 		}
-		engine := &outlineEngine{own: backuptest.ReadAtOnce(pgbackrest.Archive{LostEvidence: backuptest.OnDay(4)}), other: backuptest.ReadAtOnce(pgbackrest.Archive{})}
+		engine := &outlineEngine{
+			own:   backuptest.ReadAtOnce(pgbackrest.Archive{LostEvidence: onDay(4)}),
+			other: backuptest.ReadAtOnce(pgbackrest.Archive{}),
+		}
 		_, _, err := m.applyDeletion(t.Context(), engine, backups, func() Facts { return tc.reason })
 		errtest.Check(t, tc.name, err, tc.fail)
 		if deleted := strings.Join(engine.deleted, " "); deleted != tc.deleted {
@@ -181,7 +184,7 @@ func TestDeletionKeepsCurrentTimeline(t *testing.T) {
 			var v settings.Stored
 			copy(v.Disks[:], tc.disks)
 			if tc.disks == nil { // the disks stay in the settings after a move off-site
-				v = settings.Stored{Settings: settings.Settings{Store: "file:///mnt/store"}, Disks: [settings.LocalRepoCount]string{"n1", "n2"}}
+				v.Settings.Store, v.Disks = "file:///mnt/store", [settings.LocalRepoCount]string{"n1", "n2"}
 			}
 			m.settings.Set(v)
 			backups := backuptest.OnFirstTimeline("F1 F2 F3 F4 F5")

@@ -27,11 +27,11 @@ import (
 func TestDecideDeletionWithClaims(t *testing.T) {
 	type facts = Facts
 	disk := func(free uint64) Pressure {
-		return Pressure{diskuse.Space{Free: free * backuptest.GB, Total: 100 * backuptest.GB}, time.Hour}
+		return Pressure{diskuse.Space{Free: free * gb, Total: 100 * gb}, time.Hour}
 	}
 	low, full := disk(9), disk(3)
 	aged := func(f facts) facts {
-		f.Retention, f.Now, f.Clock = dates.Day, backuptest.OnDay(99), clocks.Verdict{State: clocks.Confirmed}
+		f.Retention, f.Now, f.Clock = dates.Day, onDay(99), clocks.Verdict{State: clocks.Confirmed}
 		return f
 	}
 	preview := func(backup string, repo int) []reader {
@@ -57,10 +57,10 @@ func TestDecideDeletionWithClaims(t *testing.T) {
 		{"a copy goes before a backup", "F1 F2", facts{RepoDisk: low, RepoScratch: scratch}, "give up copy"},
 		{"it stays if nothing is at stake", "F1", facts{RepoDisk: low, RepoScratch: scratch}, ""},
 		{"it goes before WAL", "F1", facts{RepoDisk: full, LastRepo: true, RepoScratch: scratch}, "give up copy"},
-		{"and before a backlog", "", facts{WALDisk: full, Backlog: 20 * backuptest.GB, WALScratch: scratch}, "give up copy"},
+		{"and before a backlog", "", facts{WALDisk: full, Backlog: 20 * gb, WALScratch: scratch}, "give up copy"},
 		{"a copy on another disk", "F1 F2", facts{RepoDisk: full, WALScratch: scratch}, "F1"},
 		{"the next backup waits for a copy", "F1 F2", facts{Shortfall: 1, RepoScratch: scratch}, "kept for copy"},
-		{"a part would not make it fit", "F1 F2 F3", facts{Shortfall: 2 * backuptest.GB, readers: preview("F2", 0)}, "kept for preview"},
+		{"a part would not make it fit", "F1 F2 F3", facts{Shortfall: 2 * gb, readers: preview("F2", 0)}, "kept for preview"},
 		{"a low disk waits for a reader", "F1 F2", facts{RepoDisk: low, readers: preview("F1", 0)}, "kept for preview"},
 		{"a full one stops it", "F1 F2", facts{RepoDisk: full, readers: preview("F1", 0)}, "give up preview"},
 		{"unless that is futile", "F1 F2", facts{RepoDisk: full, readers: append(preview("F1", 0), restore...)}, "kept for restore"},
@@ -110,10 +110,10 @@ func TestStoredRestoreKeepsBackups(t *testing.T) {
 		serves     bool
 		restoredAt time.Time
 		kept       bool
-	}{{"the replicas stop", true, backuptest.OnDay(1), true}, {"the outage", false, backuptest.OnDay(1), true}, {"the replicas follow", true, backuptest.OnDay(3), false}} {
+	}{{"the replicas stop", true, onDay(1), true}, {"the outage", false, onDay(1), true}, {"the replicas follow", true, onDay(3), false}} {
 		engine := &backuptest.Engine{Backups: backuptest.ParseBackups("F1 F2")}
 		n, m := newNode(engine, -1)
-		n.SetWorld(node.World{ViewFresh: true, Restoring: &api.Restoring{Since: backuptest.OnDay(2), Serves: tc.serves}, RestoredAt: tc.restoredAt})
+		n.SetWorld(node.World{ViewFresh: true, Restoring: &api.Restoring{Since: onDay(2), Serves: tc.serves}, RestoredAt: tc.restoredAt})
 		m.ReclaimSpace(t.Context(), func() Facts { return Facts{Shortfall: 1} })
 		if (len(engine.Backups) == 2) != tc.kept || len(n.Claims()) > 0 {
 			t.Errorf("%s: backups %+v, claims %v", tc.name, engine.Backups, n.Claims())
@@ -199,7 +199,7 @@ func TestSilentNodeKeepsBackups(t *testing.T) {
 func TestRefusedBackupNamesUncheckedNode(t *testing.T) {
 	_, m := newNode(nil, 0)
 	for presumed, want := range map[bool]string{true: "could not check whether n2 uses them", false: "because of the copy on n2"} {
-		_, err := m.planRoom(nil, backuptest.GB, func(Facts) (Decision, error) {
+		_, err := m.planRoom(nil, gb, func(Facts) (Decision, error) {
 			return Decision{keptFor: &reader{api.Claim{Node: "n2", What: "the copy"}, presumed}}, nil
 		})
 		errtest.Check(t, "the backup", err, want)

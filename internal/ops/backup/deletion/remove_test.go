@@ -11,8 +11,8 @@ import (
 
 func TestKnownDamageKeepsOlderBackup(t *testing.T) {
 	evidence := pgbackrest.Evidence{{Cause: pgbackrest.DamagedBackup, Label: "F3"}}
-	damage := api.DataState{Intact: backuptest.OnDay(2), NoChecksums: true, Reported: "invalid page"}
-	failedCheck := &api.RestoreCheck{Damaged: true, Problem: "invalid page", LastWhole: backuptest.OnDay(2)}
+	damage := api.DataState{Intact: onDay(2), NoChecksums: true, Reported: "invalid page"}
+	failedCheck := &api.RestoreCheck{Damaged: true, Problem: "invalid page", LastWhole: onDay(2)}
 	for _, tc := range []struct {
 		name   string
 		world  node.World

@@ -79,7 +79,7 @@ func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, c change
 // ConnectRepo runs [ConnectTask] on this node.
 func (e *Enabler) ConnectRepo(ctx context.Context, req ConnectRequest) (out ConnectResponse, err error) {
 	if _, err := os.Stat(pgbackrest.Program); errors.Is(err, fs.ErrNotExist) {
-		if err := e.install(ctx); err != nil {
+		if err := e.programs.InstallPgBackRest(ctx); err != nil {
 			e.n.Log.Warn("pgBackRest cannot be installed", "err", err)
 			return out, cluster.Errorf(cluster.CodeConflict, "pgBackRest cannot be installed (%s): install the package pgbackrest there",
 				aptErrorLine(err.Error()))

@@ -10,10 +10,10 @@
 package enable
 
 import (
-	"context"
 	"sync"
 
 	"pgha/internal/node"
+	"pgha/internal/node/programs"
 	"pgha/internal/ops/backup/localrepo"
 	"pgha/internal/ops/backup/repository"
 	"pgha/internal/ops/backup/settings"
@@ -27,7 +27,7 @@ type Enabler struct {
 	repos    *repository.Access
 	local    *localrepo.Maintainer
 	taker    *take.Taker
-	install  func(context.Context) error // installs pgBackRest if it is missing
+	programs *programs.Manager // installs pgBackRest
 
 	probeMu sync.Mutex // held while a repository is tested
 }
@@ -35,7 +35,7 @@ type Enabler struct {
 // New returns an Enabler. It starts no background work.
 func New(
 	n *node.Node, cache *settings.Cache, repos *repository.Access, local *localrepo.Maintainer, taker *take.Taker,
-	install func(context.Context) error,
+	installer *programs.Manager,
 ) *Enabler {
-	return &Enabler{n: n, settings: cache, repos: repos, local: local, taker: taker, install: install}
+	return &Enabler{n: n, settings: cache, repos: repos, local: local, taker: taker, programs: installer}
 }

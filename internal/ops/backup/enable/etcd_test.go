@@ -49,7 +49,9 @@ func TestDefaultBackupsCanBeOverridden(t *testing.T) {
 	w.ViewFresh = true
 	n.SetWorld(w)
 	b.autoEnable(ctx, nil, &autoEnableAttempts{})
-	if status := readStatus(); status == nil || !status.Awaited || status.On || !b.settings.IsAutoEnablePending() || b.settings.ConflictsWithArchiver() {
+	status := readStatus()
+	isAwaited := status != nil && status.Awaited && !status.On
+	if !isAwaited || !b.settings.IsAutoEnablePending() || b.settings.ConflictsWithArchiver() {
 		t.Fatalf("at first: %+v", status)
 	}
 	_, err := b.Disable(ctx, n, ops.NewRun("backup-off", "root@n1", n.Log, func(api.OperationLine) {}), node.None{})

@@ -33,7 +33,8 @@ func TestIdentityRequest(t *testing.T) {
 	} {
 		before := settings.Stored{On: true, Settings: settings.Settings{Store: store}, Secrets: settings.Secrets{Key: tc.before}}
 		next, _, err := applyRequest(before, tc.req, time.Now())
-		if !errtest.Matches(err, tc.err) || err == nil && (next.Secrets.Key != tc.want || settings.DecideFormer(before, next) != before.Former) {
+		changesOnlyKey := next.Secrets.Key == tc.want && settings.DecideFormer(before, next) == before.Former
+		if !errtest.Matches(err, tc.err) || (err == nil && !changesOnlyKey) {
 			t.Errorf("%+v: got %+v, %v", tc.req, next.Secrets.Key, err)
 		}
 	}

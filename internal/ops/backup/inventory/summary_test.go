@@ -44,7 +44,8 @@ func TestWindowShowsSuspects(t *testing.T) {
 	for labels, want := range map[string]string{"F1 F2": "", "F1 f2": "restores avoid", "f1 F2": "times before", "f1": "every restore"} {
 		status := Summarize(settings.Stored{On: true}, backuptest.ParseBackups(labels), nil, 0, backuptest.OnDay(3))
 		summarizeSuspects(&status, backuptest.ParseBackups(labels))
-		if line := status.Lines(backuptest.OnDay(3))[0]; !strings.Contains(line, want) || strings.Contains(line, "suspect") != (want != "") {
+		line := status.Lines(backuptest.OnDay(3))[0]
+		if !strings.Contains(line, want) || strings.Contains(line, "suspect") != (want != "") {
 			t.Errorf("%s: %s", labels, line)
 		}
 	}

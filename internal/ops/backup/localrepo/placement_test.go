@@ -9,21 +9,23 @@ import (
 	"pgha/internal/ops/backup/settings"
 )
 
+type disks = [settings.LocalRepoCount]string
+
 func TestDecideRepoNodes(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
-		before [settings.LocalRepoCount]string
+		before disks
 		data   []string
-		want   [settings.LocalRepoCount]string
+		want   disks
 	}{
-		{"one node", [settings.LocalRepoCount]string{}, []string{"n1"}, [settings.LocalRepoCount]string{"n1"}},
-		{"the second has joined", [settings.LocalRepoCount]string{"n1"}, []string{"n2", "n1"}, [settings.LocalRepoCount]string{"n1", "n2"}},
-		{"a third holds none", [settings.LocalRepoCount]string{"n1", "n2"}, []string{"a", "n1", "n2"}, [settings.LocalRepoCount]string{"n1", "n2"}},
-		{"the first has left, and the third takes its number", [settings.LocalRepoCount]string{"n1", "n2"},
-			[]string{"n2", "n3"}, [settings.LocalRepoCount]string{"n3", "n2"}},
-		{"there is nobody for who has left", [settings.LocalRepoCount]string{"n1", "n2"}, []string{"n2"}, [settings.LocalRepoCount]string{"", "n2"}},
-		{"somebody takes the place", [settings.LocalRepoCount]string{"", "n2"}, []string{"n2", "n4"}, [settings.LocalRepoCount]string{"n4", "n2"}},
-		{"the roster is not known yet", [settings.LocalRepoCount]string{"n1", "n2"}, nil, [settings.LocalRepoCount]string{"n1", "n2"}},
+		{"one node", disks{}, []string{"n1"}, disks{"n1"}},
+		{"the second has joined", disks{"n1"}, []string{"n2", "n1"}, disks{"n1", "n2"}},
+		{"a third holds none", disks{"n1", "n2"}, []string{"a", "n1", "n2"}, disks{"n1", "n2"}},
+		{"the first has left, and the third takes its number", disks{"n1", "n2"},
+			[]string{"n2", "n3"}, disks{"n3", "n2"}},
+		{"there is nobody for who has left", disks{"n1", "n2"}, []string{"n2"}, disks{"", "n2"}},
+		{"somebody takes the place", disks{"", "n2"}, []string{"n2", "n4"}, disks{"n4", "n2"}},
+		{"the roster is not known yet", disks{"n1", "n2"}, nil, disks{"n1", "n2"}},
 	} {
 		if got := decideRepoNodes(tc.before, tc.data); got != tc.want {
 			t.Errorf("%s: %v, want %v", tc.name, got, tc.want)
@@ -32,7 +34,6 @@ func TestDecideRepoNodes(t *testing.T) {
 }
 
 func TestDecidePlacement(t *testing.T) {
-	type disks = [settings.LocalRepoCount]string
 	w := node.World{Members: []cluster.Member{
 		{Name: "n1", Role: cluster.RoleData}, {Name: "n2", Role: cluster.RoleData}, {Name: "a1", Role: cluster.RoleData, Site: "west"},
 	}}

@@ -82,7 +82,7 @@ func (d *Detector) isRival(ctx context.Context, store recoverybundle.Attacher, g
 	if err != nil {
 		return false, err
 	}
-	timeline := uint32(pgdata.NewestTimeline(d.n.Config.Postgres.DataDir))
+	timeline := pgdata.NewestTimeline(d.n.Config.Postgres.DataDir)
 	if timeline == 0 { // none of the archived WAL would count as this cluster's, which would then stop
 		return false, fmt.Errorf("%s has no readable WAL", d.n.Config.Postgres.DataDir)
 	}

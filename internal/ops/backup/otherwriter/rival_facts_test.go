@@ -69,7 +69,7 @@ func newRivalCase(t *testing.T) *rivalCase {
 	backups.Backups[0].Archive = "14-1"
 	c := &rivalCase{
 		Detector: m, later: selffence.Generation{Number: 2, ID: t.Name(), By: "copy", At: time.Now().Add(-time.Hour)},
-		repo: &sharedRepo{Attacher: backuptest.Attacher{backups, map[string][]byte{}}, backups: backups},
+		repo: &sharedRepo{Attacher: backuptest.Attacher{Engine: backups, Files: map[string][]byte{}}, backups: backups},
 	}
 	m.repos.Engine = func() (repository.Engine, int) { return c.repo, repository.External }
 	c.repo.read = backuptest.ReadAtOnce(c.archivedAround(2, time.Minute))
@@ -120,7 +120,8 @@ func TestIsRival(t *testing.T) {
 	}{
 		{"the cluster kept archiving", func(*rivalCase) {}, true, ""},
 		{"it paused", func(c *rivalCase) { c.repo.read = backuptest.ReadAtOnce(c.archivedAround(2, 10*time.Minute)) }, false, ""},
-		{"only the other one archived", func(c *rivalCase) { c.repo.read = backuptest.ReadAtOnce(c.archivedAround(3, time.Minute)) }, false, ""},
+		{"only the other one archived",
+			func(c *rivalCase) { c.repo.read = backuptest.ReadAtOnce(c.archivedAround(3, time.Minute)) }, false, ""},
 		{"it has archived nothing since", func(c *rivalCase) {
 			last := map[wal.Segment]time.Time{{Timeline: 2}: c.later.At.Add(-time.Minute)}
 			c.repo.read = backuptest.ReadAtOnce(pgbackrest.Archive{Segments: last})
@@ -236,7 +237,8 @@ func TestConflictJob(t *testing.T) {
 		{"the file has just been archived", func(c *rivalCase) {
 			must.Succeed(t, os.Symlink("gone", c.walPath("archive_status/000000020000000000000000.ready")))
 		}, keeps},
-		{"the repository is not configured", func(c *rivalCase) { c.repos.Engine = func() (repository.Engine, int) { return nil, 0 } }, keeps},
+		{"the repository is not configured",
+			func(c *rivalCase) { c.repos.Engine = func() (repository.Engine, int) { return nil, 0 } }, keeps},
 		{"it is unreadable", func(c *rivalCase) { c.repo.backups.RepoErr = backuptest.ErrNoAnswer }, keeps},
 		{"the comparison fails", func(c *rivalCase) { c.repo.compareErr = backuptest.ErrNoAnswer }, keeps},
 	} {

@@ -66,7 +66,8 @@ func TestSettingsAfterTotalLoss(t *testing.T) {
 	now, never := time.Unix(1e9, 0), time.Time{}
 	k := RecoveryKey{Store: "s3://a", Secrets: settings.Secrets{Key: pgbackrest.Key{Secret: "one"}}}
 	stored := func(store, secret string, shown time.Time) settings.Stored {
-		return settings.Stored{Settings: settings.Settings{Store: store}, Secrets: settings.Secrets{Key: pgbackrest.Key{Secret: secret}}, KeyShown: shown}
+		return settings.Stored{Settings: settings.Settings{Store: store},
+			Secrets: settings.Secrets{Key: pgbackrest.Key{Secret: secret}}, KeyShown: shown}
 	}
 	for name, c := range map[string]struct {
 		edited       bool
@@ -85,8 +86,8 @@ func TestSettingsAfterTotalLoss(t *testing.T) {
 func TestRecoveryReplacesIdentityOfFormerRepositories(t *testing.T) {
 	lost, key := settings.Secrets{Key: pgbackrest.IdentityKey("lost")}, settings.Secrets{Key: pgbackrest.Key{Secret: "a2V5"}}
 	k := RecoveryKey{Secrets: settings.Secrets{Key: pgbackrest.IdentityKey("new")}}
-	got := k.restoredSettings(settings.Stored{Secrets: lost, Former: [settings.MaxFormerRepos]settings.Location{{Secrets: lost}, {Secrets: key}}},
-		true, time.Now())
+	before := settings.Stored{Secrets: lost, Former: [settings.MaxFormerRepos]settings.Location{{Secrets: lost}, {Secrets: key}}}
+	got := k.restoredSettings(before, true, time.Now())
 	if got.Secrets != k.Secrets || got.Former[0].Secrets != k.Secrets || got.Former[1].Secrets != key {
 		t.Errorf("got %+v", got)
 	}

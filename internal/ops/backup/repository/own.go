@@ -43,7 +43,7 @@ func (a *Access) OwnRepository(ctx context.Context) (_ *pgbackrest.Runner, local
 func keepOwnRepository(c *pgbackrest.Config) {
 	isOnPeer := func(repo pgbackrest.Repo) bool { return repo.Host != "" }
 	c.Repos = slices.DeleteFunc(c.Repos, isOnPeer)
-	c.Repos[0].Full = false // Full diverts new WAL to the peer's repository, and there is none now
+	c.Repos[0].Full = false // a configuration is invalid if all its repositories are marked as full
 }
 
 // checkExternalReadable returns an error if the external repository does not answer, or is a network share that is not mounted.

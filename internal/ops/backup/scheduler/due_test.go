@@ -43,7 +43,8 @@ func TestDecideDue(t *testing.T) {
 		{name: "missed for weeks", now: "2026-12-22 15:00", full: "2026-11-01 02:10", last: "2026-11-01 02:10", want: take.KindFull},
 		{name: "one by hand on Saturday does not stand for Sunday's", now: "2026-12-27 02:10",
 			full: "2026-12-26 20:00", last: "2026-12-26 20:00", want: take.KindFull},
-		{name: "WAL is missing", now: "2026-12-22 15:00", full: "2026-12-20 02:10", last: "2026-12-22 02:10", gap: true, want: take.KindFull},
+		{name: "WAL is missing", now: "2026-12-22 15:00", full: "2026-12-20 02:10", last: "2026-12-22 02:10",
+			gap: true, want: take.KindFull},
 		{name: "one was made, and the store not read since", now: "2026-12-23 02:30", full: "2026-12-20 02:10",
 			last: "2026-12-22 02:10", attempt: "2026-12-23 02:10", want: take.KindNone},
 		{name: "one has just failed", now: "2026-12-23 02:10", full: "2026-12-20 02:10", last: "2026-12-22 02:10",
@@ -75,7 +76,8 @@ func TestDecideDue(t *testing.T) {
 func TestBackupFollowsNewTablespace(t *testing.T) {
 	noon := time.Date(2026, 12, 8, 12, 0, 0, 0, time.UTC)
 	for age, want := range map[time.Duration]take.Kind{time.Second: take.KindNone, tablespaceDelay: take.KindIncremental} {
-		if got := decideDue(settings.Timetable{}, backupHistory{lastFull: noon, lastBackup: noon, newTablespace: noon}, noon.Add(age)); got != want {
+		history := backupHistory{lastFull: noon, lastBackup: noon, newTablespace: noon}
+		if got := decideDue(settings.Timetable{}, history, noon.Add(age)); got != want {
 			t.Errorf("after %s: got %q, want %q", age, got, want)
 		}
 	}

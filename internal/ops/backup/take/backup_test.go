@@ -192,7 +192,8 @@ func TestFullBackupAfterUnreadableBlockMap(t *testing.T) {
 		{"ERROR: [042]: raised from local-1 protocol: unexpected eof while reading line", -1, true, false},
 		{"ERROR: [055]: unable to load info file", -1, true, false},
 	} {
-		s := &backuptest.Engine{Backups: []pgbackrest.Backup{{Repo: 3, Full: true, StoredSize: 100}, {Repo: 3, StoredSize: 1, Blocks: tc.blocks}}}
+		earlier := []pgbackrest.Backup{{Repo: 3, Full: true, StoredSize: 100}, {Repo: 3, StoredSize: 1, Blocks: tc.blocks}}
+		s := &backuptest.Engine{Backups: earlier}
 		_, b := newNode(s, tc.free)
 		b.repos.Engine = func() (repository.Engine, int) { return fullOnlyEngine{s, &pgbackrest.Error{Output: tc.output}}, 3 }
 		if got, err := b.TakeBackup(t.Context(), Request{}); got.Full != tc.want || (err == nil) != tc.want {

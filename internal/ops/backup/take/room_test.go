@@ -30,7 +30,8 @@ func (e fillingEngine) Backup(ctx context.Context, _ int, _ bool, _ pgbackrest.P
 		return err
 	}
 	e.m.deleter.ReclaimSpace(ctx, func() deletion.Facts {
-		return deletion.Facts{RepoDisk: deletion.Pressure{Space: diskuse.Space{Total: 10 * backuptest.GB}}, RepoScratch: e.m.deleter.ScratchOnRepoDisk()}
+		fullDisk := deletion.Pressure{Space: diskuse.Space{Total: 10 * backuptest.GB}}
+		return deletion.Facts{RepoDisk: fullDisk, RepoScratch: e.m.deleter.ScratchOnRepoDisk()}
 	})
 	<-ctx.Done()
 	return ctx.Err()
