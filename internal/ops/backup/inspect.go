@@ -8,6 +8,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/ops/backup/repository"
+	"pgha/internal/pg/pgbackrest"
 )
 
 // inspectTimeout is short because an operator is waiting.
@@ -24,7 +25,7 @@ func (m *Manager) InspectRepository(ctx context.Context) api.StoreLook {
 	out := api.StoreLook{On: true, KeyEnds: m.settings.KeyExpiry()}
 	info, err := repository.ReadInfo(ctx, engine, repo)
 	if err != nil {
-		out.Problem = err.Error()
+		out.Problem, out.DeniedPath = err.Error(), pgbackrest.DeniedPath(err)
 		return out
 	}
 	out.TemporaryDir = m.repos.DirOnTemporaryDisk() // after the read, which detects a hung mount
