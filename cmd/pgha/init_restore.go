@@ -13,7 +13,7 @@ import (
 	"pgha/internal/base/host"
 	"pgha/internal/base/textfile"
 	"pgha/internal/ops/backup/recoverybundle"
-	"pgha/internal/ops/restore"
+	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/setup"
 )
@@ -34,7 +34,7 @@ func runInitRestore(c *cli.Context, s *setup.Setup) error {
 	}
 	var storeTime time.Time
 	if c.IsSet("store-time") {
-		storeTime, err = restore.ParseStoreTime(c.String("store-time"), c.String("to"), time.Now())
+		storeTime, err = target.ParseStoreTime(c.String("store-time"), c.String("to"), time.Now())
 		if err != nil {
 			return fmt.Errorf("--store-time: %w", err)
 		}

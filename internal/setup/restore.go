@@ -13,7 +13,8 @@ import (
 	"pgha/internal/node/install"
 	"pgha/internal/ops/backup/recoverybundle"
 	"pgha/internal/ops/recovery"
-	"pgha/internal/ops/restore"
+	"pgha/internal/ops/restore/engine"
+	"pgha/internal/ops/restore/freshhost"
 )
 
 // RestoreOptions are the flags of pgha init --restore.
@@ -34,9 +35,9 @@ type restoreRun struct {
 	RestoreOptions
 	dir      string // for temporary files, including the repository's access key
 	gid      int    // of PostgreSQL's user
-	restorer restore.FreshHost
+	restorer freshhost.FreshHost
 	saved    recovery.BundleContents // the cluster's state from the recovery bundle
-	target   restore.Source
+	target   freshhost.Source
 	newStore string // receives the backups of the restored cluster; "" continues the repository
 }
 
@@ -117,7 +118,7 @@ func (r *restoreRun) restoreNode(ctx context.Context, cfg config.File, resume bo
 		return err
 	}
 	if name := "shared_preload_libraries"; r.Clone && r.saved.Settings.Postgres[name] != "" {
-		r.saved.Settings.Postgres[name] = restore.WithoutJobLibraries(r.saved.Settings.Postgres[name])
+		r.saved.Settings.Postgres[name] = engine.WithoutJobLibraries(r.saved.Settings.Postgres[name])
 	}
 	r.saved.Settings.Strict = r.saved.Settings.Strict && !r.Clone // a staging copy has no replica
 	r.restorer.BinDir = cfg.Postgres.BinDir
@@ -131,7 +132,7 @@ func (r *restoreRun) restoreNode(ctx context.Context, cfg config.File, resume bo
 		}
 	}
 	err := r.restoreData(ctx, cfg)
-	if errors.As(err, new(restore.ResumableError)) {
+	if errors.As(err, new(freshhost.ResumableError)) {
 		return fmt.Errorf("%w\nThe copied files are kept: fix the error and repeat the command to resume. To cancel: pgha reset", err)
 	}
 	if err != nil {
@@ -179,7 +180,7 @@ func (r *restoreRun) restoreData(ctx context.Context, cfg config.File) error {
 	}
 	if r.newStore != "" {
 		if err := r.createNewRepository(ctx); err != nil {
-			return restore.Resumable(err)
+			return freshhost.Resumable(err)
 		}
 	}
 	return install.FinishRestore(r.Paths, state)

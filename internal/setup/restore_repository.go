@@ -22,8 +22,9 @@ import (
 	"pgha/internal/node/programs"
 	"pgha/internal/ops/backup/recoverybundle"
 	"pgha/internal/ops/recovery"
-	"pgha/internal/ops/restore"
 	"pgha/internal/ops/restore/check"
+	"pgha/internal/ops/restore/engine"
+	"pgha/internal/ops/restore/freshhost"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/supervisor"
@@ -57,25 +58,26 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 	if err != nil {
 		return err
 	}
-	engine, err := r.atStoreTime(ctx, present, repo)
+	repository, err := r.atStoreTime(ctx, present, repo)
 	if err != nil {
 		return err
 	}
-	backups, err := r.listBackups(ctx, engine)
+	backups, err := r.listBackups(ctx, repository)
 	if err != nil {
 		return err
 	}
-	bundle, err := r.newestBundle(ctx, engine, repo, backups)
+	bundle, err := r.newestBundle(ctx, repository, repo, backups)
 	if err != nil {
 		return r.adviseStoreTime(err)
 	}
 	r.saved, r.gid = bundle.saved, int(user.Gid)
-	r.restorer = restore.FreshHost{Engine: engine, SegmentSize: bundle.SegmentSize, Clone: r.Clone, Workspace: restore.Workspace{
+	r.restorer = freshhost.FreshHost{Repository: repository, SegmentSize: bundle.SegmentSize, Clone: r.Clone}
+	r.restorer.Workspace = engine.Workspace{
 		RunDir: filepath.Join(r.dir, "server"), UID: int(user.Uid), GID: int(user.Gid), Settings: r.saved.Settings.Postgres,
 		Command: func(ctx context.Context, path string, args ...string) *exec.Cmd {
 			return run.Isolated(ctx, &user, supervisor.PlainEnv, path, args...)
 		},
-	}}
+	}
 	r.restorer.PresentArchive = present.ArchiveFiles
 	r.restorer.UseSavedState(ctx, r.saved.Keys, r.saved.Identity.Name)
 	r.target, err = r.restorer.FindSource(ctx, r.To)

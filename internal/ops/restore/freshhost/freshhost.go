@@ -34,8 +34,8 @@ import (
 // FreshHost is a host without a database that restores a lost cluster's data for permanent use. The data directory is Dir/data.
 type FreshHost struct {
 	engine.Workspace
-	Engine selection.Repository
-	// PresentArchive must be set if Engine reads an earlier state of the repository. It lists the present state.
+	Repository selection.Repository
+	// PresentArchive must be set if Repository reads an earlier state of the repository. It lists the present state.
 	PresentArchive func(ctx context.Context, repo int, archive string) (pgbackrest.Archive, error)
 	// SegmentSize is the WAL segment size.
 	SegmentSize uint64
@@ -70,14 +70,14 @@ func (h FreshHost) FindSource(ctx context.Context, to string) (src Source, err e
 	if err != nil {
 		return src, err
 	}
-	info, err := h.Engine.Info(ctx)
+	info, err := h.Repository.Info(ctx)
 	if err != nil {
 		return src, message.AsRefusal(err)
 	}
 	if len(info.Backups) == 0 && !slices.ContainsFunc(info.Repos, func(r pgbackrest.RepoInfo) bool { return r.Problem != nil }) {
 		return src, cluster.Errorf(cluster.CodeConflict, "there is no backup in the repository, and nothing to restore")
 	}
-	plan, err := selection.Selector{SegmentSize: h.SegmentSize, Forks: h.forks, Evidence: h.evidence}.Plan(ctx, h.Engine, t)
+	plan, err := selection.Selector{SegmentSize: h.SegmentSize, Forks: h.forks, Evidence: h.evidence}.Plan(ctx, h.Repository, t)
 	if err != nil {
 		return src, message.AsRefusal(err)
 	}
@@ -88,7 +88,7 @@ func (h FreshHost) FindSource(ctx context.Context, to string) (src Source, err e
 	}
 	if n := len(info.Backups); n > 0 && info.Backups[n-1].Archive != src.archive { // a later major version
 		src.archive = info.Backups[n-1].Archive
-		stored, err := h.Engine.Archive(ctx, backup.Repo, src.archive)
+		stored, err := h.Repository.Archive(ctx, backup.Repo, src.archive)
 		if err != nil {
 			return src, message.AsRefusal(err)
 		}
@@ -207,7 +207,7 @@ func (h FreshHost) checkTablespaces(backupDirs []datadirs.Linked) (currentDirs [
 
 // prepareDirs creates the directories for a copy. An earlier attempt is reused for a delta restore or deleted.
 func (h FreshHost) prepareDirs(ctx context.Context, c selection.Candidate, opts *pgbackrest.RestoreOptions) error {
-	backupDirs, err := engine.BackupLinkedDirs(ctx, c, h.Engine, h.DataDir())
+	backupDirs, err := engine.BackupLinkedDirs(ctx, c, h.Repository, h.DataDir())
 	if err != nil {
 		return err
 	}
@@ -266,7 +266,7 @@ func (h FreshHost) newRecorder(report func(format string, args ...any)) selectio
 		return nil
 	}
 	return func(ctx context.Context, found pgbackrest.Evidence) {
-		if err := h.Engine.StoreEvidence(ctx, found.Dated(time.Now())); err != nil {
+		if err := h.Repository.StoreEvidence(ctx, found.Dated(time.Now())); err != nil {
 			report("WARNING: the damage cannot be recorded in the repository: %s", err)
 		}
 	}

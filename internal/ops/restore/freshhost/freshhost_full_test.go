@@ -51,7 +51,7 @@ func TestFreshHostRetryReusesCopy(t *testing.T) {
 
 	b := newFreshHost(s)
 	engine := &flakyRepository{Repository: s.Repository}
-	b.Engine = engine
+	b.Repository = engine
 	f, err := b.FindSource(ctx, "")
 	must.Succeed(t, err)
 	refused := func(want string) {

@@ -108,5 +108,5 @@ func newFreshHost(f *restoretest.Fixture) FreshHost {
 		Dir: filepath.Join(f.Dir, "postgres", "15"), RunDir: filepath.Join(f.Dir, "run"), BinDir: f.Bin,
 		UID: int(f.User.Uid), GID: int(f.User.Gid), Command: f.Command,
 	}
-	return FreshHost{Workspace: w, Engine: f.Repository, SegmentSize: wal.DefaultSegmentSize}
+	return FreshHost{Workspace: w, Repository: f.Repository, SegmentSize: wal.DefaultSegmentSize}
 }

@@ -14,7 +14,7 @@ func (h FreshHost) listPresent(ctx context.Context, src Source) (pgbackrest.Arch
 	if h.PresentArchive != nil {
 		return h.PresentArchive(ctx, src.plan.First().Repo, src.archive)
 	}
-	return h.Engine.Archive(ctx, src.plan.First().Repo, src.archive)
+	return h.Repository.Archive(ctx, src.plan.First().Repo, src.archive)
 }
 
 // WaitArchiveIdle waits until it is certain that no node writes to the repository. It fails if new WAL arrives.

@@ -40,5 +40,5 @@ func inferControl(dataDir string) pgdata.Control {
 	if size < wal.MinSegmentSize || bits.OnesCount64(size) != 1 {
 		size = wal.DefaultSegmentSize
 	}
-	return pgdata.Control{Timeline: uint32(pgdata.NewestTimeline(dataDir)), SegmentSize: size, Checkpoint: "0/0"}
+	return pgdata.Control{Timeline: pgdata.NewestTimeline(dataDir), SegmentSize: size, Checkpoint: "0/0"}
 }
