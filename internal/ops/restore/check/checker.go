@@ -51,7 +51,7 @@ func (ch *Checker) check(ctx context.Context, req Request) (api.RestoreCheck, er
 		return api.RestoreCheck{}, err
 	}
 	defer release()
-	ctx, claim, err := worker.ClaimBackups(ctx, ch.n, worker.CheckJobName, true)
+	ctx, claim, err := worker.ClaimForScratch(ctx, ch.n, worker.CheckJobName)
 	if err != nil {
 		return api.RestoreCheck{}, err
 	}

@@ -80,7 +80,7 @@ func (f *Finder) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req 
 		return out, err
 	}
 	defer release()
-	ctx, claim, err := worker.ClaimBackups(ctx, f.n, job, true)
+	ctx, claim, err := worker.ClaimForScratch(ctx, f.n, job)
 	if err != nil {
 		return out, err
 	}

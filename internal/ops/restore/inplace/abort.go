@@ -8,7 +8,6 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
-	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
 )
@@ -18,7 +17,8 @@ const abortTimeout = 2 * time.Minute
 
 // abort cancels an operation that has not moved any data, or whose node was removed from the cluster, and restarts PostgreSQL on
 // the unchanged data. It runs even if ctx is canceled.
-func (c *coordinator) abort(ctx context.Context, n *node.Node, run *ops.Run, nodeRemoved bool) error {
+func (c *coordinator) abort(ctx context.Context, run *ops.Run, nodeRemoved bool) error {
+	n := c.n
 	ctx, cancel := n.WhileWorking(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
 	state, rev, err := c.state.FetchWithRetry(ctx)
@@ -29,8 +29,8 @@ func (c *coordinator) abort(ctx context.Context, n *node.Node, run *ops.Run, nod
 		return nil
 	}
 	op := *state.Current
-	if op.Phase != phaseStopReplicas && op.Phase != phaseRestore && !nodeRemoved {
-		return nil
+	if !op.isBeforeSwap() && !nodeRemoved {
+		return nil // the data may be moved, so the operation must be resumed
 	}
 	var extraOps []clientv3.Op
 	if nodeRemoved && !state.status().Serves { // the replicas stopped earlier and are not in sync
@@ -40,7 +40,7 @@ func (c *coordinator) abort(ctx context.Context, n *node.Node, run *ops.Run, nod
 	if err := c.state.save(ctx, state, rev, extraOps...); err != nil {
 		return err
 	}
-	if op.Rescue != nil { // no primary will return
+	if op.Rescue != nil { // there was no primary, so none will return
 		n.Event(api.EventRecovery, "", run.Actor(), "%s was cancelled", op)
 		run.IfAborted("the restore has changed nothing")
 		return nil

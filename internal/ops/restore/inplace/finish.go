@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"pgha/api"
@@ -20,76 +19,95 @@ import (
 // replicaFollowTimeout bounds the wait for a replica, so that a full reclone does not block other operations.
 const replicaFollowTimeout = 3 * time.Minute
 
-// finish archives the new timeline and waits for the replicas to follow it.
-func (c *coordinator) finish(ctx context.Context, n *node.Node, run *ops.Run, op operation) (api.Restored, error) {
-	out := api.Restored{Node: op.Node, To: op.To, Newest: op.Newest,
-		Aside: filepath.Join(filepath.Dir(filepath.Clean(n.Config.Postgres.DataDir)), op.Aside), Until: op.Stopped.Add(formerDataTTL)}
-	run.IfAborted("the database accepts writes, but its new timeline is not archived yet: repeat %s", op.resumeCommand())
-	primary, err := n.Primary(ctx) // a failover may have come before a resumption
+// finish is [phaseFollow], the last phase. It archives the new timeline, waits for the replicas to follow it, and ends the operation.
+func (s *stage) finish(ctx context.Context) (api.Restored, error) {
+	op := s.op
+	out := api.Restored{Node: op.Node, To: op.To, Newest: op.Newest, Aside: asidePath(s.n, op), Until: op.Stopped.Add(formerDataTTL)}
+	s.run.IfAborted("the database accepts writes, but its new timeline is not archived yet: repeat %s", op.resumeCommand())
+	primary, err := s.n.Primary(ctx) // not op.Node, if a failover came before the restore was resumed
 	if err != nil {
 		return out, errors.Join(ops.ErrNotReady, err)
 	}
-	run.Report("%s: archiving the new timeline", primary.Name)
-	if err := archivewal.On(ctx, n, primary.Name); err != nil && !errors.Is(err, archivewal.ErrDiscarded) { // backups may be off by now
-		return out, fmt.Errorf("archive the new timeline: %w", err)
-	}
-	s, err := TimelineArchivedTask.RunOn(ctx, n, primary, node.None{})
+	out.Timeline, err = s.archiveTimeline(ctx, primary)
 	if err != nil {
-		return out, message.NodeError(primary.Name, err)
+		return out, err
 	}
-	out.Timeline = s.Timeline
-	if !s.Archived {
-		return out, fmt.Errorf("the history file of timeline %d is not archived: see pgha logs postgres on %s", s.Timeline, primary.Name)
+	s.run.IfAborted("the database accepts writes, but the replicas do not follow yet: pgha status")
+	if err := s.awaitReplicas(ctx, primary.Name); err != nil {
+		return out, err
 	}
-	run.IfAborted("the database accepts writes, but the replicas do not follow yet: pgha status")
-	for _, other := range n.World().Members {
-		if other.Role != cluster.RoleData || other.Name == primary.Name {
-			continue
-		}
-		if !op.willFollow(ctx, n, other) {
-			run.Report("%s does not replicate yet: see pgha status", other.Name)
-			continue
-		}
-		waitCtx, cancel := context.WithTimeoutCause(ctx, replicaFollowTimeout, fmt.Errorf("not within %s", replicaFollowTimeout))
-		err := ops.Yielding(ctx, run, func() error {
-			return switchover.WaitFollowing(waitCtx, n, run, n.World().Settings.Async, other.Name, primary.Name)
-		})
-		cancel()
-		if ctx.Err() != nil {
-			return out, err
-		}
-		if err != nil {
-			run.Report("%s is not replicating yet. A running rebuild continues automatically; otherwise run pgha reinit %s: "+
-				"see pgha status", other.Name, other.Name)
-		}
+	if backupsEnabled(s.n) {
+		s.run.Report("a full backup follows automatically")
 	}
-	if backupsEnabled(n) {
-		run.Report("a full backup follows automatically")
+	s.reportFormerData(&out)
+	s.record.Current, s.record.Last = nil, &op
+	if err := s.state.save(ctx, s.record, s.rev); err != nil {
+		return out, err
 	}
-	if op.Discard || op.WasEmpty {
-		out.Aside, out.Until = "", time.Time{}
-		return out, nil
-	}
-	if op.keepsFormerData() {
-		out.Until = time.Time{}
-		run.Report("the former data is in %s on %s, and may have newer commits; pgha never deletes it", out.Aside, op.Node)
-		return out, nil
-	}
-	run.Report("the former data is in %s on %s; it is deleted at %s, or earlier if disk space runs low", out.Aside, op.Node, message.Time(out.Until))
-	if !op.Undo && op.Rescue == nil {
-		run.Report("until then pgha restore undo goes back to it")
-	}
+	s.run.IfAborted("")
+	awaitStatusCleared(ctx, s.n)
 	return out, nil
 }
 
-// saveFinished stores the state without an operation, and waits until status shows that.
-func (c *coordinator) saveFinished(ctx context.Context, run *ops.Run, state restoreState, rev int64) error {
-	if err := c.state.save(ctx, state, rev); err != nil {
-		return err
+// archiveTimeline returns the primary's timeline, and fails unless its history file and its first WAL are in the repository.
+func (s *stage) archiveTimeline(ctx context.Context, primary cluster.Member) (uint32, error) {
+	s.run.Report("%s: archiving the new timeline", primary.Name)
+	err := archivewal.On(ctx, s.n, primary.Name)
+	if err != nil && !errors.Is(err, archivewal.ErrDiscarded) { // backups may be off by now
+		return 0, fmt.Errorf("archive the new timeline: %w", err)
 	}
-	run.IfAborted("")
-	awaitStatusCleared(ctx, c.n)
+	status, err := TimelineArchivedTask.RunOn(ctx, s.n, primary, node.None{})
+	if err != nil {
+		return 0, message.NodeError(primary.Name, err)
+	}
+	if !status.Archived {
+		return status.Timeline, fmt.Errorf("the history file of timeline %d is not archived: see pgha logs postgres on %s",
+			status.Timeline, primary.Name)
+	}
+	return status.Timeline, nil
+}
+
+// awaitReplicas waits for each replica to follow the primary. A late replica is only reported; an error means that ctx has ended.
+func (s *stage) awaitReplicas(ctx context.Context, primary string) error {
+	for _, m := range s.n.World().Members {
+		if m.Role != cluster.RoleData || m.Name == primary {
+			continue
+		}
+		if !s.op.willFollow(ctx, s.n, m) {
+			s.run.Report("%s does not replicate yet: see pgha status", m.Name)
+			continue
+		}
+		waitCtx, cancel := context.WithTimeoutCause(ctx, replicaFollowTimeout, fmt.Errorf("not within %s", replicaFollowTimeout))
+		err := ops.Yielding(ctx, s.run, func() error {
+			return switchover.WaitFollowing(waitCtx, s.n, s.run, s.n.World().Settings.Async, m.Name, primary)
+		})
+		cancel()
+		if ctx.Err() != nil {
+			return err
+		}
+		if err != nil {
+			s.run.Report("%s is not replicating yet. A running rebuild continues automatically; otherwise run pgha reinit %s: "+
+				"see pgha status", m.Name, m.Name)
+		}
+	}
 	return nil
+}
+
+// reportFormerData says where the former data is and how long it is kept. It clears the fields of out that do not apply.
+func (s *stage) reportFormerData(out *api.Restored) {
+	switch op := s.op; {
+	case op.Discard || op.WasEmpty:
+		out.Aside, out.Until = "", time.Time{}
+	case op.keepsFormerData():
+		out.Until = time.Time{}
+		s.run.Report("the former data is in %s on %s, and may have newer commits; pgha never deletes it", out.Aside, op.Node)
+	default:
+		s.run.Report("the former data is in %s on %s; it is deleted at %s, or earlier if disk space runs low",
+			out.Aside, op.Node, message.Time(out.Until))
+		if !op.Undo && op.Rescue == nil {
+			s.run.Report("until then pgha restore undo goes back to it")
+		}
+	}
 }
 
 // awaitStatusCleared waits until the status reflects the completed restore.

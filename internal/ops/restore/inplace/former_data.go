@@ -60,12 +60,14 @@ func (state restoreState) formerDataOn(node string) []formerData {
 // the data, and while the live data is not intact: that data is lost, or is being recloned into tablespaces whose ownership
 // cannot be determined yet.
 func decideFormerExpiry(current *operation, all []formerData, liveIntact bool, free, total uint64, at time.Time) (name, reason string) {
+	used := total - min(free, total)
+	isDiskLow := total > 0 && free < minFreeBytes && used >= total/100*maxUsedPercent // a total of 0 is unknown
 	switch {
 	case current != nil || len(all) == 0 || !liveIntact:
 		return "", ""
 	case at.Sub(all[0].at) >= formerDataTTL:
 		return all[0].name, fmt.Sprintf("it was kept for %d days", formerDataTTL/(24*time.Hour))
-	case total > 0 && free < minFreeBytes && total-min(free, total) >= total/100*maxUsedPercent:
+	case isDiskLow:
 		return all[0].name, "the disk is low on space"
 	}
 	return "", ""
@@ -84,8 +86,9 @@ func (w *formerDataWatch) age(f formerData, clock clocks.Verdict, now time.Time)
 	return decideFormerAge(now.Sub(f.at), w.since.Sub(f.at), now.Sub(w.since), clock)
 }
 
-// decideFormerAge returns the age of former data. The wall clock gives byDate now, and gave atFirst when the watch began.
-// One clock's step does not age the data, and a date in the future does not keep it forever.
+// decideFormerAge returns the age of former data. By the wall clock, that age is byDate now, and was atFirst when the watch began.
+// watched is the monotonic time since then. A step of an unconfirmed clock must not age the data, and a date in the future must
+// not keep it forever.
 func decideFormerAge(byDate, atFirst, watched time.Duration, clock clocks.Verdict) time.Duration {
 	switch {
 	case clock.State == clocks.Confirmed:
@@ -133,9 +136,10 @@ func (f *formerDataCleaner) formerDataJob() schedule.Job {
 	}
 }
 
+// expireFormerData deletes the oldest former data if [decideFormerExpiry] says so, first by the cached state and then by etcd's.
 func (f *formerDataCleaner) expireFormerData(ctx context.Context, watch *formerDataWatch) error {
 	parent := filepath.Dir(filepath.Clean(f.n.Config.Postgres.DataDir))
-	// Neither one query nor a scratch copy may cost the undo.
+	// Temporary files of queries and scratch copies count as free space, so that they do not cause the loss of the undo.
 	scratch := f.n.ScratchOn(parent)
 	space := diskuse.MeasureLasting(parent, f.n.Config.Postgres.DataDir)
 	for _, c := range scratch {
@@ -176,7 +180,7 @@ func (f *formerDataCleaner) expireFormerData(ctx context.Context, watch *formerD
 		return err
 	}
 	if pids, err := pgtool.Processes(dir); err != nil || len(pids) > 0 {
-		return err // the directory is in use
+		return err // nil if the directory is in use; a later run tries again
 	}
 	existed, err := deleteDataDir(dir, f.n.Config.Postgres.DataDir)
 	if err != nil {

@@ -24,13 +24,15 @@ type holder struct {
 func (h *holder) Reconcile(ctx context.Context) error {
 	state := h.state.Cached()
 	if state == nil {
-		return nil // Patroni waits for etcd too
+		return nil // etcd has not answered yet, and without it Patroni starts no PostgreSQL either
 	}
 	held := h.downtime.Held()
 	mayRun := decideMayRun(state.Current, h.n.Config.Name)
-	if mayRun != held && (mayRun || !h.postgres.IsDatabaseRunning()) {
+	runsAsAllowed := mayRun && !held
+	isStoppedAsRequired := !mayRun && held && !h.postgres.IsDatabaseRunning()
+	if runsAsAllowed || isStoppedAsRequired {
 		if state.Current == nil {
-			h.leftovers.cleanUpAborted()
+			h.leftovers.cleanUp()
 		}
 		return nil
 	}
@@ -59,9 +61,7 @@ func (h *holder) Reconcile(ctx context.Context) error {
 
 // holdPatroni prevents Patroni from starting.
 func (h *holder) holdPatroni() {
-	h.leftovers.mu.Lock()
-	defer h.leftovers.mu.Unlock()
-	h.leftovers.cleanedUp, h.leftovers.sawRestore = false, true
+	h.leftovers.noteRestore()
 	h.downtime.Hold(true)
 }
 
@@ -79,4 +79,16 @@ func (h *holder) halt(ctx context.Context) error {
 	defer h.downtime.Stopping.Unlock()
 	h.holdPatroni()
 	return h.downtime.StopLocked(ctx, h.n.Config.Name)
+}
+
+// decideMayRun reports whether PostgreSQL may run on a node during a restore. To prevent split-brain, replicas stop before the
+// primary and start only when the restored primary serves.
+func decideMayRun(current *operation, node string) bool {
+	switch {
+	case current == nil, current.Phase == phaseFollow:
+		return true
+	case current.Phase == phaseStopReplicas, current.Phase == phaseStart:
+		return node == current.Node
+	}
+	return false
 }

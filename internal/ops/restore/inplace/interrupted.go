@@ -10,7 +10,8 @@ import (
 	"pgha/internal/ops"
 )
 
-// decideInterrupted chooses the unattended step for the restore with the given ID. It returns "" while the cluster is not ready for one.
+// decideInterrupted chooses what the daemon does by itself with the interrupted restore that has the given ID.
+// It returns "" while the cluster is not ready for any step.
 func decideInterrupted(req request, id string) step {
 	switch {
 	case req.Current == nil || req.Current.ID != id:
@@ -23,7 +24,8 @@ func decideInterrupted(req request, id string) step {
 	return stepResume
 }
 
-// unfinished returns the in-place restore that etcd has. Without its node, only the operator's undo can end it.
+// unfinished tells the runner of an interrupted restore, or returns nil. If the restoring node was removed, only the operator's
+// undo can end the restore. While failover is paused, it is reported but not resumed.
 func (c *coordinator) unfinished(*node.None) *ops.Unfinished {
 	state, w := c.state.Cached(), c.n.World()
 	if state == nil || state.Current == nil || !node.HasMember(w.Members, state.Current.Node) {
@@ -40,7 +42,7 @@ func (c *coordinator) unfinished(*node.None) *ops.Unfinished {
 func (c *coordinator) resume(ctx context.Context, run *ops.Run, op operation) (none api.Restored, err error) {
 	op.declare(c.n, run)
 	var req request
-	if _, err := c.observe(ctx, c.n, &req); err != nil {
+	if _, err := c.observe(ctx, &req); err != nil {
 		return none, errors.Join(ops.ErrNotReady, err)
 	}
 	switch decideInterrupted(req, op.ID) {
@@ -48,10 +50,10 @@ func (c *coordinator) resume(ctx context.Context, run *ops.Run, op operation) (n
 		return none, errors.New("the restore was ended by another command: see pgha events")
 	case stepAbort:
 		reason := "the restore was interrupted before its outage, and is rolled back: to start it again: " + req.Current.resumeCommand()
-		return none, errors.Join(errors.New(reason), c.abort(ctx, c.n, run, false))
+		return none, errors.Join(errors.New(reason), c.abort(ctx, run, false))
 	case stepResume:
 		c.n.Event(api.EventRecovery, "", api.ActorPgha, "%s was interrupted, and is resumed", *req.Current)
-		return c.runPhases(ctx, c.n, run)
+		return c.runPhases(ctx, run)
 	}
 	return none, ops.ErrNotReady
 }

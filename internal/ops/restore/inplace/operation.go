@@ -3,17 +3,12 @@ package inplace
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"pgha/api"
-	"pgha/internal/model/cluster"
 	"pgha/internal/node"
-	"pgha/internal/node/advice"
 	"pgha/internal/ops"
-	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/rescue"
-	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
 )
 
@@ -95,134 +90,6 @@ func (op operation) recoveryAdvice(remove string) string {
 	return fmt.Sprintf("%s has not finished: resume with %s; if %s is lost for good: %s, then pgha restore undo", op, command, op.Node, remove)
 }
 
-// restoreState is the cluster's record of in-place restores.
-type restoreState struct {
-	Current *operation       `json:"now,omitempty"`  // in progress
-	Last    *operation       `json:"last,omitempty"` // the previous operation
-	Forks   []selection.Fork `json:"turns,omitempty"`
-}
-
-// maxForks limits the recorded forks. It exceeds the number of restores within a backup's retention.
-const maxForks = 500
-
-// decideMayRun reports whether PostgreSQL may run on a node during a restore. To prevent split-brain, replicas stop before the
-// primary and start only when the restored primary serves.
-func decideMayRun(current *operation, node string) bool {
-	switch {
-	case current == nil, current.Phase == phaseFollow:
-		return true
-	case current.Phase == phaseStopReplicas, current.Phase == phaseStart:
-		return node == current.Node
-	}
-	return false
-}
-
-// step is the action that a restore request leads to.
-type step string
-
-const (
-	stepBegin  step = "begin"
-	stepResume step = "go on"
-	stepAbort  step = "go back"
-	stepDone   step = "nothing" // already in the requested state
-)
-
-// request is an operator's restore request with the observed cluster state.
-type request struct {
-	restoreState
-	undo        bool
-	to          target.Target // unused for undo
-	leader      string        // "" if there is no primary
-	gateOwner   string        // the last primary; "" if unknown
-	unreachable []string
-	paused      bool // Patroni starts no PostgreSQL
-	nodeRemoved bool // the restoring node is no longer a member
-	// members is set only if a node is unreachable.
-	members []api.MemberStatus
-	outage  rescue.Outage
-}
-
-// decideStep chooses the action for a request. An operation, even if interrupted, must be completed or aborted before the next begins.
-func decideStep(req request) (step, error) {
-	if req.paused {
-		return "", cluster.Errorf(cluster.CodeConflict, "automatic failover is paused, and PostgreSQL would not start again: pgha resume, then repeat")
-	}
-	if op := req.Current; op != nil {
-		same := op.Undo == req.undo && (req.undo || op.To == req.to.String())
-		switch {
-		case req.undo && req.nodeRemoved:
-			return stepAbort, nil // a replica has the former data
-		case same, !req.undo && !op.Undo && op.isOverwriting(): // the data is lost, so the target may change
-			return stepResume, nil
-		case req.undo && (op.Phase == phaseStopReplicas || op.Phase == phaseRestore):
-			return stepAbort, nil
-		case req.undo && op.Phase == phaseSwap, !req.undo && op.Phase != phaseFollow:
-			undoHint := ""
-			if op.Phase != phaseSwap && !op.Undo {
-				undoHint = ", or cancel with pgha restore undo"
-			}
-			return "", cluster.Errorf(cluster.CodeConflict, "%s started at %s and has not finished: resume with %s%s",
-				*op, message.Time(op.Since), op.resumeCommand(), undoHint)
-		}
-	}
-	last := req.lastApplied()
-	switch {
-	case req.undo && last == nil:
-		return "", cluster.Errorf(cluster.CodeConflict, "there is no restore to undo: this cluster was never restored in place")
-	case req.undo && last.Undo:
-		return stepDone, nil
-	case req.isRescue():
-		return stepBegin, nil
-	case req.leader == "" && !req.undo && req.to.IsLatest():
-		_, err := rescue.Decide(req.outage)
-		return "", err
-	case len(req.unreachable) > 0:
-		return "", cluster.Errorf(cluster.CodeUnavailable, "%s does not answer, and must not return later with its newer data: "+
-			"start it, or %s",
-			req.unreachable[0], advice.RemoveCommand(req.members, req.unreachable[0]))
-	case req.leader == "" && !req.undo && req.gateOwner == "":
-		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary now, and the last one is unknown: see pgha status")
-	}
-	return stepBegin, nil
-}
-
-// resolveTarget returns the stored target if text repeats that of an interrupted restore. Otherwise "10 min ago" would mean a
-// later time on resume.
-func (state restoreState) resolveTarget(text string) string {
-	if state.Current != nil && !state.Current.Undo && state.Current.RawTo == strings.TrimSpace(text) {
-		return state.Current.To
-	}
-	return text
-}
-
-// lastApplied returns the operation that an undo reverts, or nil.
-func (state restoreState) lastApplied() *operation {
-	if state.Current != nil && (state.Current.Phase == phaseStart || state.Current.Phase == phaseFollow) {
-		return state.Current
-	}
-	return state.Last
-}
-
-// afterAbort returns the state without the current operation. If the previous restore had not served yet, it becomes current
-// again: the replicas have the former data and must not be promoted.
-func (state restoreState) afterAbort() restoreState {
-	nodeLost := state.Current != nil && state.Current.Phase != phaseStopReplicas && state.Current.Phase != phaseRestore
-	state.Current = nil
-	if state.Last != nil && state.Last.Phase == phaseStart && !nodeLost {
-		state.Current = state.Last
-	}
-	return state
-}
-
-// status returns the API view of the current operation, or nil.
-func (state restoreState) status() *api.Restoring {
-	if state.Current == nil {
-		return nil
-	}
-	return &api.Restoring{What: state.Current.String(), Since: state.Current.Since, Node: state.Current.Node,
-		Serves: state.Current.Phase == phaseStopReplicas || state.Current.Phase == phaseFollow, GoOn: state.Current.resumeCommand()}
-}
-
 // rewinds reports whether the result can lack commits of the present data.
 func (op operation) rewinds() bool { return op.Undo || !op.Target.IsLatest() }
 
@@ -231,3 +98,14 @@ func (op operation) declare(n *node.Node, run *ops.Run) {
 	run.NeedsNodes(slices.DeleteFunc(n.DataNodes(), func(name string) bool { return !op.needs(name) })...)
 	run.ContinueWith(string(inPlaceCommand(api.RestoreRequest{To: op.To, Undo: op.Undo, Discard: op.Discard})))
 }
+
+// isBeforeSwap reports whether the live data is certainly still in its place.
+func (op operation) isBeforeSwap() bool {
+	return op.Phase == phaseStopReplicas || op.Phase == phaseRestore
+}
+
+// resumesFormerData reports whether the operation starts data that was moved aside. Every other operation restores a backup.
+func (op operation) resumesFormerData() bool { return op.Undo && !op.FromRepo }
+
+// isOverwriting reports whether the operation may have modified the live data.
+func (op operation) isOverwriting() bool { return op.Discard && op.Phase == phaseSwap }

@@ -21,9 +21,6 @@ import (
 // If a host has no space for a second copy, or its data cannot be moved aside, a delta restore overwrites the live data.
 // Afterwards only the states in the repository are recoverable.
 
-// isOverwriting reports whether the operation may have modified the live data.
-func (op operation) isOverwriting() bool { return op.Discard && op.Phase == phaseSwap }
-
 // checkOverwrite checks, while the data is still intact, that the archived WAL reaches the recovery target.
 func (r *replacer) checkOverwrite(ctx context.Context, op operation, control pgdata.Control) error {
 	plan, err := r.planOverwrite(ctx, op.Target)
@@ -33,15 +30,16 @@ func (r *replacer) checkOverwrite(ctx context.Context, op operation, control pgd
 	if err != nil || control.Timeline == 0 { // without WAL, no commit can be overwritten
 		return err
 	}
-	passesArchive := plan.To.At.After(plan.Last.At.Add(time.Second)) || plan.To.ArchiveEnd && r.disk.HasDatabase()
-	if control.State != cleanShutdown && passesArchive {
+	isAfterArchive := plan.To.At.After(plan.Last.At.Add(time.Second))
+	rescuesOverDatabase := plan.To.ArchiveEnd && r.disk.HasDatabase()
+	if control.State != cleanShutdown && (isAfterArchive || rescuesOverDatabase) {
 		return cluster.Errorf(cluster.CodeConflict,
 			"the last WAL was archived at %s, and later commits are only in the data that --discard would overwrite: choose an earlier time",
 			message.Time(plan.Last.At))
 	}
 	if !plan.To.At.IsZero() {
 		_, err := plan.FindStop(ctx, plan.First(), r.n.Config.Postgres.DataDir)
-		if err != nil && !errors.As(err, new(selection.LaterBackupError)) { // an older backup serves then
+		if err != nil && !errors.As(err, new(selection.LaterBackupError)) { // in that case an older backup is used
 			return err
 		}
 	}
@@ -57,16 +55,19 @@ func (r *replacer) overwrite(ctx context.Context, op operation) (out engine.Resu
 	r.holder.downtime.Stopping.Lock() // keep Reconcile from stopping the recovering server
 	defer r.holder.downtime.Stopping.Unlock()
 	dataDir := filepath.Clean(r.n.Config.Postgres.DataDir)
-	if mark, ok, err := engine.ReadMarker(dataDir, op.ID); err != nil || ok {
+	if mark, isComplete, err := engine.ReadMarker(dataDir, op.ID); err != nil || isComplete {
 		return mark.Result, err
 	}
 	plan, err := r.planOverwrite(ctx, op.Target)
 	if err != nil {
 		return out, message.AsRefusal(err)
 	}
-	for i, c := range plan.Candidates { // after a clean shutdown, the WAL's end also covers later targets
-		plan.Candidates[i].Abandoned = c.Abandoned ||
-			op.CleanShutdown && c.Timeline == op.StoppedTimeline && op.Stopped.Sub(plan.Last.At) < selection.ArchiveDelay
+	// If all WAL of the stopped timeline is archived, its end is also the state at any later time.
+	isFullyArchived := op.CleanShutdown && op.Stopped.Sub(plan.Last.At) < selection.ArchiveDelay
+	for i, c := range plan.Candidates {
+		if isFullyArchived && c.Timeline == op.StoppedTimeline {
+			plan.Candidates[i].Abandoned = true
+		}
 	}
 	workspace := rebuildWorkspace(r.n, r.disk)
 	workspace.ExistingData = dataDir

@@ -1,8 +1,10 @@
 package inplace
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -17,21 +19,26 @@ import (
 	"pgha/internal/ops/restore/worker"
 )
 
-func (c *coordinator) planInPlace(ctx context.Context, n *node.Node, req api.RestoreRequest) (api.Plan, error) {
-	o, err := c.runPreflight(ctx, n, req)
+// planInPlace returns the plan that the operator confirms.
+func (c *coordinator) planInPlace(ctx context.Context, _ *node.Node, req api.RestoreRequest) (api.Plan, error) {
+	p, err := c.runPreflight(ctx, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
-	last, _ := check.Last(ctx, n) // only for the time estimate
-	p := o.describe(last, worker.Now(c.n))
-	if lostWrites := c.describeLostWrites(ctx, n, o); lostWrites != "" {
-		p.Steps[0] += " " + lostWrites
+	lastCheck, _ := check.Last(ctx, c.n) // only for the time estimate
+	plan := p.describe(lastCheck, worker.Now(c.n))
+	if p.step != stepBegin {
+		return plan, nil
 	}
-	p.Steps = append(p.Steps, c.inPlaceLosses(ctx, o)...)
-	if unknown := c.unknownPointWarning(ctx, n, o); unknown != "" {
-		p.Warning = unknown + ". Also, " + p.Warning
+	if lostWrites := c.describeLostWrites(ctx, p); lostWrites != "" {
+		plan.Steps[0] += " " + lostWrites
 	}
-	return p, nil
+	inventory := external.PrimaryInventory(ctx, c.n, p.leader)
+	plan.Steps = append(plan.Steps, p.next.losses(inventory, engine.UnloggedExportDir(asidePath(c.n, p.next)))...)
+	if unknown := c.unknownPointWarning(ctx, p); unknown != "" {
+		plan.Warning = unknown + ". Also, " + plan.Warning
+	}
+	return plan, nil
 }
 
 func backupsEnabled(n *node.Node) bool {
@@ -41,23 +48,25 @@ func backupsEnabled(n *node.Node) bool {
 
 // unknownPointWarning returns a warning for a restore point that pgha did not create, if its absence would be detected only
 // during the outage. Otherwise it returns "".
-func (c *coordinator) unknownPointWarning(ctx context.Context, n *node.Node, o preflight) string {
-	if o.step != stepBegin || o.copiesFirst() || o.to.Point == "" || !points.Time(ctx, c.n, o.to.Point).IsZero() {
+func (c *coordinator) unknownPointWarning(ctx context.Context, p preflight) string {
+	if p.copiesFirst() || p.to.Point == "" {
 		return ""
 	}
-	names := "none"
-	if points, _, err := points.Read(ctx, n); err == nil && len(points) > 0 {
-		names = ""
-		for _, p := range points[max(0, len(points)-maxListedPoints):] {
-			names = strings.TrimPrefix(fmt.Sprintf("%s, %q", names, p.Name), ", ")
+	if isRecorded := !points.Time(ctx, c.n, p.to.Point).IsZero(); isRecorded {
+		return ""
+	}
+	var names []string
+	if all, _, err := points.Read(ctx, c.n); err == nil {
+		for _, point := range all[max(0, len(all)-maxListedPoints):] {
+			names = append(names, strconv.Quote(point.Name))
 		}
 	}
 	return fmt.Sprintf("there is no record of a restore point %q (most recent: %s). "+
-		"A missing point is detected only during the outage: check with --beside first", o.to.Point, names)
+		"A missing point is detected only during the outage: check with --beside first", p.to.Point, cmp.Or(strings.Join(names, ", "), "none"))
 }
 
 // describe returns the operator's plan, with its effects and costs.
-func (p preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
+func (p preflight) describe(lastCheck *api.RestoreCheck, now time.Time) api.Plan {
 	switch p.step {
 	case stepDone:
 		return api.Plan{Title: "The last restore is already undone"}
@@ -77,91 +86,108 @@ func (p preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 		return api.Plan{Title: fmt.Sprintf("Resume %s, started at %s", op, message.Time(op.Since)),
 			Steps: []string{"It continues with the step in which it stopped."}}
 	}
-	op := p.next
-	plan := api.Plan{Title: "Restore the whole cluster to " + op.To}
-	var lost string
-	switch {
-	case op.Undo:
-		plan.Title = "Return the whole cluster to its state before " + p.lastApplied().String()
-		lost = fmt.Sprintf("Every commit since %s is discarded.", message.Time(p.lastApplied().Stopped))
-	case op.Rescue != nil:
-		lost = p.describeRescue()
-	case !p.to.At.IsZero():
-		lost = fmt.Sprintf("Every commit after %s is discarded: the last %s.", op.To, api.Age(now.Sub(p.to.At)))
-	case p.to.Point != "", p.to.Position.IsSet():
-		lost = fmt.Sprintf("Every commit after %s is discarded.", op.To)
-	default:
-		lost = "No commit to a logged table is lost: the database is rebuilt from its backup."
+	return p.describeNew(lastCheck, now)
+}
+
+// describeNew returns the plan of a new operation. Its first step says which commits are lost.
+func (p preflight) describeNew(lastCheck *api.RestoreCheck, now time.Time) api.Plan {
+	title := "Restore the whole cluster to " + p.next.To
+	if p.next.Undo {
+		title = "Return the whole cluster to its state before " + p.lastApplied().String()
 	}
-	duration := "as long as PostgreSQL takes to stop and to start"
-	if !op.Undo || op.FromRepo {
-		duration = fmt.Sprintf("until %s is copied and the WAL since %s is replayed; pgha backup check --now measures that time",
-			message.Bytes(p.nodeResult.Size), message.Time(p.nodeResult.BackupEnd))
-		if last != nil && last.Duration > 0 && last.Size > 0 {
-			duration = fmt.Sprintf("about %s, based on the last restore check",
-				time.Duration(float64(last.Duration)*max(1, float64(p.nodeResult.Size)/float64(last.Size))).Round(time.Second))
-		}
-	}
-	kept := fmt.Sprintf("The current data is kept on %s, and pgha restore undo goes back to it.", op.Node)
-	switch {
-	case op.WasEmpty:
-		kept = fmt.Sprintf("The data directory of %s is empty, so there is no data to keep.", op.Node)
-	case op.Discard:
-		kept = fmt.Sprintf("The current data is NOT kept: it is overwritten on %s. Once that has begun, "+
-			"only data in the backup repository can be recovered.", op.Node)
-	case op.Rescue != nil: // an undo may be unable to start that data
-		kept = fmt.Sprintf("The current data directory is kept on %s.", op.Node)
-	}
-	plan.Steps = []string{
-		lost,
-		"Downtime for reads and writes: " + duration + ".",
-		kept,
-		"The replicas follow, and a full backup is taken.",
-	}
-	if p.copiesFirst() {
-		during := "Writes made during the copy are discarded too; --offline prevents them."
-		if op.Target.IsLatest() {
-			during = "Writes made during the copy are kept."
-		}
-		plan.Steps[1] = fmt.Sprintf("The cluster keeps serving during the copy (%s). %s Then clients are disconnected while PostgreSQL restarts.",
-			duration, during)
-	}
+	afterwards := "The replicas follow, and a full backup is taken."
 	if !p.backupsOn {
-		plan.Steps[3] = "The replicas follow. Backups are off, so no backup is taken."
+		afterwards = "The replicas follow. Backups are off, so no backup is taken."
 	}
-	plan.Warning = message.JoinWarnings(p.nodeResult.Warning,
+	warning := message.JoinWarnings(p.nodeResult.Warning,
 		"this affects all clients and all databases. To recover single tables, use --beside")
 	if p.leader == "" {
-		plan.Warning += ". There is no primary now: the last commits may not be archived"
+		warning += ". There is no primary now: the last commits may not be archived"
 	}
-	return plan
+	steps := []string{p.describeLostCommits(now), p.describeDowntime(lastCheck), p.next.describeCurrentData(), afterwards}
+	return api.Plan{Title: title, Steps: steps, Warning: warning}
+}
+
+func (p preflight) describeLostCommits(now time.Time) string {
+	switch op := p.next; {
+	case op.Undo:
+		return fmt.Sprintf("Every commit since %s is discarded.", message.Time(p.lastApplied().Stopped))
+	case op.Rescue != nil:
+		return p.describeRescue()
+	case !p.to.At.IsZero():
+		return fmt.Sprintf("Every commit after %s is discarded: the last %s.", op.To, api.Age(now.Sub(p.to.At)))
+	case p.to.Point != "", p.to.Position.IsSet():
+		return fmt.Sprintf("Every commit after %s is discarded.", op.To)
+	}
+	return "No commit to a logged table is lost: the database is rebuilt from its backup."
+}
+
+func (p preflight) describeDowntime(lastCheck *api.RestoreCheck) string {
+	duration := p.describeDuration(lastCheck)
+	if !p.copiesFirst() {
+		return "Downtime for reads and writes: " + duration + "."
+	}
+	during := "Writes made during the copy are discarded too; --offline prevents them."
+	if p.next.Target.IsLatest() {
+		during = "Writes made during the copy are kept."
+	}
+	return fmt.Sprintf("The cluster keeps serving during the copy (%s). %s Then clients are disconnected while PostgreSQL restarts.",
+		duration, during)
+}
+
+// describeDuration estimates the time of the restore from the last restore check, which may be nil.
+func (p preflight) describeDuration(lastCheck *api.RestoreCheck) string {
+	if p.next.resumesFormerData() {
+		return "as long as PostgreSQL takes to stop and to start"
+	}
+	if isMeasured := lastCheck != nil && lastCheck.Duration > 0 && lastCheck.Size > 0; isMeasured {
+		growth := max(1, float64(p.nodeResult.Size)/float64(lastCheck.Size))
+		estimate := time.Duration(float64(lastCheck.Duration) * growth)
+		return fmt.Sprintf("about %s, based on the last restore check", estimate.Round(time.Second))
+	}
+	return fmt.Sprintf("until %s is copied and the WAL since %s is replayed; pgha backup check --now measures that time",
+		message.Bytes(p.nodeResult.Size), message.Time(p.nodeResult.BackupEnd))
+}
+
+// describeCurrentData says what becomes of the data that the operation replaces.
+func (op operation) describeCurrentData() string {
+	switch {
+	case op.WasEmpty:
+		return fmt.Sprintf("The data directory of %s is empty, so there is no data to keep.", op.Node)
+	case op.Discard:
+		return fmt.Sprintf("The current data is NOT kept: it is overwritten on %s. Once that has begun, "+
+			"only data in the backup repository can be recovered.", op.Node)
+	case op.Rescue != nil: // an undo may be unable to start that data
+		return fmt.Sprintf("The current data directory is kept on %s.", op.Node)
+	}
+	return fmt.Sprintf("The current data is kept on %s, and pgha restore undo goes back to it.", op.Node)
 }
 
 // maxListedPoints limits the names in the warning about an unknown point.
 const maxListedPoints = 3
 
 // describeLostWrites returns a sentence about the commits that a restore discards, or "" if unknown.
-func (c *coordinator) describeLostWrites(ctx context.Context, n *node.Node, o preflight) string {
-	if o.step != stepBegin || o.leader == "" {
+func (c *coordinator) describeLostWrites(ctx context.Context, p preflight) string {
+	if p.leader == "" {
 		return ""
 	}
-	at := o.to.At
+	at := p.to.At
 	switch {
-	case o.undo:
-		at = o.lastApplied().Stopped
-	case o.to.Point != "":
-		at = points.Time(ctx, c.n, o.to.Point)
+	case p.undo:
+		at = p.lastApplied().Stopped
+	case p.to.Point != "":
+		at = points.Time(ctx, c.n, p.to.Point)
 	}
 	if at.IsZero() {
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, heartbeat.Timeout)
 	defer cancel()
-	member, err := n.Member(o.leader)
+	member, err := c.n.Member(p.leader)
 	if err != nil {
 		return ""
 	}
-	conn, err := n.ConnectPostgres(ctx, member, "postgres")
+	conn, err := c.n.ConnectPostgres(ctx, member, "postgres")
 	if err != nil {
 		return ""
 	}
@@ -181,16 +207,9 @@ func formatWriteCount(count int64) string {
 	return fmt.Sprintf("At most %d transactions are lost.", count)
 }
 
-// inPlaceLosses returns the plan lines for the state that an in-place restore or an undo does not bring back.
-func (c *coordinator) inPlaceLosses(ctx context.Context, pre preflight) []string {
-	if pre.step != stepBegin {
-		return nil
-	}
-	return pre.next.losses(external.PrimaryInventory(ctx, c.n, pre.leader), engine.UnloggedExportDir(asidePath(c.n, pre.next)))
-}
-
+// losses returns the plan lines for the state that the operation does not bring back. An undo saves unlogged rows in exportDir.
 func (op operation) losses(inv external.Inventory, exportDir string) []string {
-	if op.Undo && !op.FromRepo {
+	if op.resumesFormerData() {
 		return inv.UndoLosses(op.Node, exportDir)
 	}
 	return inv.InPlaceLosses(op.rewinds())

@@ -3,18 +3,14 @@ package inplace
 import (
 	"cmp"
 	"context"
-	"errors"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops/restore/message"
-	"pgha/internal/ops/restore/rescue"
 	"pgha/internal/ops/restore/target"
 )
 
@@ -25,87 +21,107 @@ const idFormat = "20060102T150405.000"
 type preflight struct {
 	request
 	step
-	rev        int64
-	next       operation // set for stepBegin
+	rev       int64 // the etcd revision of the request's restoreState
+	backupsOn bool
+
+	// For stepBegin, next is the new operation, and nodeResult is the answer of the node that will run it.
+	next       operation
 	nodeResult PreflightResult
-	backupsOn  bool
 }
 
 // copiesFirst reports whether the restore can be prepared while the cluster serves.
 func (p preflight) copiesFirst() bool { return p.nodeResult.CopiesFirst && p.leader != "" }
 
 // runPreflight evaluates a request without changing the cluster.
-func (c *coordinator) runPreflight(ctx context.Context, n *node.Node, req api.RestoreRequest) (o preflight, err error) {
-	o.undo, o.backupsOn = req.Undo, backupsEnabled(n)
-	o.rev, err = c.observe(ctx, n, &o.request)
+func (c *coordinator) runPreflight(ctx context.Context, req api.RestoreRequest) (p preflight, err error) {
+	p.undo, p.backupsOn = req.Undo, backupsEnabled(c.n)
+	p.rev, err = c.observe(ctx, &p.request)
 	if err != nil {
-		return o, err
+		return p, err
 	}
 	if !req.Undo {
-		o.to, err = target.ParseRequest(n, o.resolveTarget(req.To), req.Asked)
+		p.to, err = target.ParseRequest(c.n, p.resolveTarget(req.To), req.Asked)
 		if err != nil {
-			return o, err
+			return p, err
 		}
 	}
-	o.step, err = decideStep(o.request)
-	if err != nil || o.step != stepBegin {
-		return o, err
+	p.step, err = decideStep(p.request)
+	if err != nil || p.step != stepBegin {
+		return p, err
 	}
-	o, err = assignNode(ctx, n, o, req)
-	o.nodeResult.CopiesFirst = o.nodeResult.CopiesFirst && !req.Offline
-	o.next.WasEmpty, o.next.Discard = o.nodeResult.Empty, o.next.Discard || o.nodeResult.Overwrite
-	return o, err
+	if req.Undo {
+		err = p.proposeUndo(ctx, c.n, req.Discard)
+	} else {
+		err = p.proposeRestore(ctx, c.n, req)
+	}
+	p.nodeResult.CopiesFirst = p.nodeResult.CopiesFirst && !req.Offline
+	p.next.WasEmpty = p.nodeResult.Empty
+	p.next.Discard = p.next.Discard || p.nodeResult.Overwrite
+	return p, err
 }
 
-// assignNode completes the evaluation of a new operation with the node that runs it.
-func assignNode(ctx context.Context, n *node.Node, o preflight, req api.RestoreRequest) (preflight, error) {
+// newOperation returns an operation that begins now, with a new name for the data that it will move aside.
+func newOperation(n *node.Node) operation {
 	now := time.Now().UTC()
 	aside := filepath.Base(filepath.Clean(n.Config.Postgres.DataDir)) + ".aside-" + now.Format("20060102T150405")
-	id, since := now.Format(idFormat), now.Truncate(time.Second)
-	o.next = operation{
-		ID: id, Phase: phaseStopReplicas, Since: since, Node: cmp.Or(o.leader, o.gateOwner), Aside: aside,
-		RawTo: strings.TrimSpace(req.To), Discard: req.Discard,
-	}
-	if o.isRescue() {
-		if err := o.next.makeRescue(ctx, n, o.outage); err != nil {
-			return o, err
+	return operation{ID: now.Format(idFormat), Phase: phaseStopReplicas, Since: now.Truncate(time.Second), Aside: aside}
+}
+
+// proposeRestore sets next to a new restore, and asks its node whether it can run it.
+func (p *preflight) proposeRestore(ctx context.Context, n *node.Node, req api.RestoreRequest) error {
+	p.next = newOperation(n)
+	p.next.Node = cmp.Or(p.leader, p.gateOwner)
+	p.next.RawTo, p.next.Discard = strings.TrimSpace(req.To), req.Discard
+	if p.isRescue() {
+		if err := p.next.makeRescue(ctx, n, p.outage); err != nil {
+			return err
 		}
 	}
-	o.next.setTarget(o.to)
-	if err := o.next.checkKnownLoss(req.AllowDataLoss); err != nil {
-		return o, err
+	p.next.setTarget(p.to)
+	if err := p.next.checkKnownLoss(req.AllowDataLoss); err != nil {
+		return err
 	}
-	nodeReq := PreflightRequest{To: new(o.next.Target), Discard: req.Discard}
-	last := o.lastApplied()
-	if o.undo { // needs no space, so it discards nothing
-		o.next = operation{ID: id, Phase: phaseStopReplicas, Since: since, Undo: true, Node: last.Node, Aside: last.Aside}
-		nodeReq = PreflightRequest{Aside: last.Aside, AsideTimeline: last.StoppedTimeline}
+	member, err := n.Member(p.next.Node)
+	if err != nil {
+		return err
 	}
-	member, err := n.Member(o.next.Node)
-	nodeRemoved := err != nil
-	remote := n.World().IsPassive(o.next.Node) // cannot become the primary
-	if remote {
-		o.next.Node = o.gateOwner
+	if n.World().IsPassive(p.next.Node) { // a node in a remote site cannot become the primary
+		p.next.Node = p.gateOwner
 	}
-	formerDataLost := o.undo && (nodeRemoved || remote || last.Discard)
-	if !formerDataLost {
-		if nodeRemoved {
-			return o, err
+	p.nodeResult, err = preflightOn(ctx, n, member, PreflightRequest{To: new(p.next.Target), Discard: req.Discard})
+	return err
+}
+
+// proposeUndo sets next to the undo of the last restore. It prefers the data that this restore has moved aside, which needs no
+// space. Without that data, it recovers from the repository to the end of the former timeline; only then does discard apply.
+func (p *preflight) proposeUndo(ctx context.Context, n *node.Node, discard bool) error {
+	last := p.lastApplied()
+	p.next = newOperation(n)
+	p.next.Undo, p.next.Node = true, last.Node
+	member, err := n.Member(last.Node)
+	isRemoved := err != nil
+	isRemote := n.World().IsPassive(last.Node) // such a node cannot become the primary
+	if isRemote {
+		p.next.Node = p.gateOwner
+	}
+	if mayHaveFormerData := !isRemoved && !isRemote && !last.Discard; mayHaveFormerData {
+		p.nodeResult, err = preflightOn(ctx, n, member, PreflightRequest{Aside: last.Aside, AsideTimeline: last.StoppedTimeline})
+		if err != nil {
+			return err
 		}
-		o.nodeResult, err = preflightOn(ctx, n, member, nodeReq)
-		if err != nil || !o.nodeResult.AsideUnusable {
-			return o, err
+		if !p.nodeResult.AsideUnusable {
+			p.next.Aside = last.Aside
+			return nil
 		}
 	}
-	// Without the former data, recover from the repository to the end of its timeline.
-	o.next.FromRepo, o.next.Discard = true, req.Discard
-	o.next.Target = target.Target{Timeline: last.StoppedTimeline}
-	o.next.Node, o.next.Aside = cmp.Or(o.leader, o.next.Node), aside
-	if member, err = n.Member(o.next.Node); err != nil {
-		return o, err
+	p.next.FromRepo, p.next.Discard = true, discard
+	p.next.Target = target.Target{Timeline: last.StoppedTimeline}
+	p.next.Node = cmp.Or(p.leader, p.next.Node)
+	if member, err = n.Member(p.next.Node); err != nil {
+		return err
 	}
-	o.nodeResult, err = preflightOn(ctx, n, member, PreflightRequest{To: &o.next.Target, Discard: req.Discard})
-	return o, err
+	p.nodeResult, err = preflightOn(ctx, n, member, PreflightRequest{To: new(p.next.Target), Discard: discard})
+	return err
 }
 
 func preflightOn(ctx context.Context, n *node.Node, member cluster.Member, req PreflightRequest) (PreflightResult, error) {
@@ -114,66 +130,4 @@ func preflightOn(ctx context.Context, n *node.Node, member cluster.Member, req P
 		return result, message.NodeError(member.Name, err)
 	}
 	return result, nil
-}
-
-// observe fills in the state of the cluster, and returns the etcd revision of its restores.
-func (c *coordinator) observe(ctx context.Context, n *node.Node, req *request) (rev int64, err error) {
-	*req = request{undo: req.undo, to: req.to}
-	req.restoreState, rev, err = c.state.Fetch(ctx)
-	if err != nil {
-		return 0, err
-	}
-	req.outage = rescue.ObserveOutage(ctx, n, func(m cluster.Member) bool { return answersTasks(ctx, n, m) })
-	l, err := n.Leadership(ctx)
-	if err == nil && req.Current == nil {
-		l, err = awaitLeadership(ctx, n, slices.ContainsFunc(req.outage.Nodes, rescue.DataNode.MayHaveUsableData))
-	}
-	if err != nil {
-		return 0, err
-	}
-	req.paused, req.outage.LastPrimary = l.View.Paused, l.Record.Owner
-	req.leader, req.gateOwner = l.Serving(), l.Record.Owner
-	if req.Current != nil {
-		_, err := n.Member(req.Current.Node)
-		req.nodeRemoved = err != nil
-	}
-	for name, a := range PreflightTask.RunOnAll(ctx, n, PreflightRequest{}) {
-		if a.Err != nil && !errors.As(a.Err, new(*cluster.Error)) {
-			req.unreachable = append(req.unreachable, name)
-		}
-	}
-	slices.Sort(req.unreachable)
-	if len(req.unreachable) > 0 {
-		req.members = n.Status(ctx).Members
-	}
-	return rev, nil
-}
-
-// answersTasks tells a node that was too busy for a report from one that is off.
-func answersTasks(ctx context.Context, n *node.Node, m cluster.Member) bool {
-	_, err := PreflightTask.RunOn(ctx, n, m, PreflightRequest{})
-	return err == nil
-}
-
-// failoverTimeout is how long a healthy cluster may be without a primary.
-const failoverTimeout = 10 * time.Second
-
-// leaderKeyTimeout exceeds the time for which Patroni's leader key outlives a lost primary.
-const leaderKeyTimeout = 2 * time.Minute
-
-// awaitLeadership waits until it is clear whether there is a primary. With usable data, a switchover may be in progress. Without it,
-// etcd may still name a lost primary; a live one renews its write lease.
-func awaitLeadership(ctx context.Context, n *node.Node, hasUsableData bool) (node.Leadership, error) {
-	l, err := n.Leadership(ctx)
-	start, firstRev := time.Now(), l.Rev
-	isUnclear := func() bool {
-		if hasUsableData {
-			return l.Serving() == "" && time.Since(start) < failoverTimeout
-		}
-		return l.Serving() != "" && l.Rev == firstRev && time.Since(start) < leaderKeyTimeout
-	}
-	for err == nil && isUnclear() && poll.Sleep(ctx, time.Second) {
-		l, err = n.Leadership(ctx)
-	}
-	return l, err
 }

@@ -2,8 +2,9 @@ package inplace
 
 import (
 	"context"
-	"errors"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
 	"pgha/internal/base/poll"
@@ -15,99 +16,133 @@ import (
 	"pgha/internal/ops/restore/worker"
 )
 
+// An in-place restore copies and replays while the cluster still serves, so that the outage does not grow with the database.
+// This comes before the restore is stored in etcd: if it fails or is interrupted, nothing has changed.
+//
+// A copy to an earlier target is completed now. A copy to the latest state cannot be, because clients still commit: its replay
+// catches up, pauses, and is finished after the primary has stopped.
+
 const (
 	// preparedCopyTTL is how long a prepared copy waits for its restore to begin.
 	preparedCopyTTL = 2 * time.Minute
-	// A restore to the latest state replays new WAL in rounds, until a round is this short or the last one.
+	// A copy catches up in rounds. It pauses after a round that is shorter than shortCatchUp, or else after maxCatchUps rounds.
 	shortCatchUp = 10 * time.Second
 	maxCatchUps  = 5
 	// claimInterval is the time between two updates of a prepared copy's claim.
 	claimInterval = 200 * time.Millisecond
 )
 
+// pausedReplay describes a copy whose server was shut down in the middle of its recovery.
+type pausedReplay struct {
+	from    selection.Candidate
+	skipped string // a warning about damaged backups that were tried first
+}
+
+// prepare serves [PrepareTask]. After a failure it deletes the copy. After a success the copy and its claim on the backup stay.
 func (r *replacer) prepare(ctx context.Context, req PrepareRequest) (none node.None, err error) {
-	t := req.To
-	ctx, release, err := r.jobs.Begin(ctx, "the restore to "+t.String())
+	ctx, release, err := r.jobs.Begin(ctx, "the restore to "+req.To.String())
 	if err != nil {
 		return none, err
 	}
 	defer release()
-	ctx, claim, err := worker.ClaimBackups(ctx, r.n, "the copy for the restore to "+t.String(), true)
+	ctx, claim, err := worker.ClaimForScratch(ctx, r.n, "the copy for the restore to "+req.To.String())
 	if err != nil {
 		return none, err
 	}
 	defer worker.ReleaseOnError(claim, &err)
-	plan, err := r.planReplacement(ctx, t)
+	plan, err := r.planReplacement(ctx, req.To)
 	if err != nil {
 		return none, message.AsRefusal(err)
 	}
-	rec, done := r.newCopy(ctx, plan), preparedCopy{id: req.ID}
-	rec.Background, rec.Hooks = true, r.jobs.TrackCopy(claim)
-	if t.IsLatest() {
-		done.warning, err = rec.TryCandidates(ctx, plan, func(c selection.Candidate, _ bool) error {
-			done.unfinished = &c
-			if err := rec.CopyBackup(ctx, plan.Repository, c); err != nil {
-				return err
-			}
-			return r.catchUp(ctx, rec, c.Timeline)
-		})
+	recovery := r.newCopy(ctx, plan)
+	recovery.Background = true // the live server has priority
+	recovery.Hooks = r.jobs.TrackCopy(claim)
+	var paused *pausedReplay
+	if req.To.IsLatest() {
+		paused, err = r.copyAndPause(ctx, recovery, plan)
 	} else {
-		var out engine.Result
-		if out, err = rec.RestoreDurable(ctx, plan); err == nil {
-			err = rec.WriteMarker(req.ID, out)
-		}
+		err = copyCompletely(ctx, recovery, plan, req.ID)
 	}
 	if err != nil {
-		return none, errors.Join(message.AsRefusal(err), rec.Clear(context.WithoutCancel(ctx)))
+		return none, deleteFailedCopy(ctx, recovery, message.AsRefusal(err))
 	}
-	r.leftovers.mu.Lock()
-	defer r.leftovers.mu.Unlock()
-	done.expires = time.Now().Add(preparedCopyTTL)
-	r.leftovers.prepared, r.leftovers.cleanedUp = done, false
-	r.jobs.Go(func() { r.holdPrepared(req.ID, claim) })
+	r.leftovers.keepPrepared(req.ID, paused)
+	r.jobs.Go(func() { r.holdClaim(req.ID, claim) })
 	return none, nil
 }
 
+// copyCompletely restores the plan's target, and marks the copy as complete for the restore id.
+func copyCompletely(ctx context.Context, recovery *engine.Recovery, plan selection.Plan, id string) error {
+	result, err := recovery.RestoreDurable(ctx, plan)
+	if err != nil {
+		return err
+	}
+	return recovery.WriteMarker(id, result)
+}
+
+// copyAndPause copies the first usable backup of the plan, and replays the WAL that the primary has written so far.
+func (r *replacer) copyAndPause(ctx context.Context, recovery *engine.Recovery, plan selection.Plan) (*pausedReplay, error) {
+	var from selection.Candidate
+	skipped, err := recovery.TryCandidates(ctx, plan, func(c selection.Candidate, _ bool) error {
+		from = c
+		if err := recovery.CopyBackup(ctx, plan.Repository, c); err != nil {
+			return err
+		}
+		return r.catchUp(ctx, recovery, c.Timeline)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &pausedReplay{from: from, skipped: skipped}, nil
+}
+
 // catchUp replays the WAL that this primary has written until now, and leaves the copy in recovery.
-func (r *replacer) catchUp(ctx context.Context, rec *engine.Recovery, timeline uint32) error {
+func (r *replacer) catchUp(ctx context.Context, recovery *engine.Recovery, timeline uint32) error {
 	for range maxCatchUps {
-		// The copy can resume its replay only at a checkpoint.
 		conn, err := r.n.ConnectLocalPostgres(ctx)
 		if err != nil {
 			return err
 		}
-		_, err = conn.Exec(ctx, "CHECKPOINT")
-		var position uint64
-		if err == nil {
-			err = conn.QueryRow(ctx, "SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint").Scan(&position)
-		}
+		position, err := writeCheckpoint(ctx, conn)
 		_ = conn.Close(ctx)
-		now := time.Now()
-		if err == nil {
-			err = archivewal.On(ctx, r.n, r.n.Config.Name)
-		}
 		if err != nil {
 			return errNotArchived(err)
 		}
-		if err := rec.ReplayAndStop(ctx, timeline, position); err != nil || time.Since(now) < shortCatchUp {
+		roundBegan := time.Now()
+		if err := archivewal.On(ctx, r.n, r.n.Config.Name); err != nil {
+			return errNotArchived(err)
+		}
+		if err := recovery.ReplayAndStop(ctx, timeline, position); err != nil {
 			return err
+		}
+		if time.Since(roundBegan) < shortCatchUp {
+			break // little WAL is left for the outage
 		}
 	}
 	return nil
 }
 
-// holdPrepared keeps the claim of a prepared copy until the restore takes the copy, or [leftovers.cleanUpAborted] has deleted it.
-func (r *replacer) holdPrepared(id string, claim *node.Claim) {
+// writeCheckpoint returns a WAL position just after a new checkpoint. A paused replay can continue only from a checkpoint.
+func writeCheckpoint(ctx context.Context, conn *pgx.Conn) (position uint64, err error) {
+	if _, err := conn.Exec(ctx, "CHECKPOINT"); err != nil {
+		return 0, err
+	}
+	err = conn.QueryRow(ctx, "SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint").Scan(&position)
+	return position, err
+}
+
+// holdClaim keeps the claim of a prepared copy until the restore has taken the copy, or the cleanup has deleted it.
+// Until the restore begins, the copy counts as scratch data, which the node gives up if it needs the disk space.
+func (r *replacer) holdClaim(id string, claim *node.Claim) {
 	defer claim.Release()
-	for exists := true; exists && poll.Sleep(r.jobs.DaemonContext(), claimInterval); {
+	for poll.Sleep(r.jobs.DaemonContext(), claimInterval) {
 		hasBegun := r.n.World().RestoreUnfinished()
 		claim.Update(func(needs *api.Claim) { needs.Scratch = !hasBegun })
-		r.leftovers.mu.Lock()
-		exists = r.leftovers.prepared.id == id
-		if exists && claim.Err() != nil {
-			r.leftovers.prepared.expires = time.Time{}
-			r.n.Wake()
+		if !r.leftovers.hasPrepared(id) {
+			return
 		}
-		r.leftovers.mu.Unlock()
+		if isGivenUp := claim.Err() != nil; isGivenUp {
+			r.leftovers.expirePrepared(id)
+		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"pgha/internal/ops/restore/engine"
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/planner"
+	"pgha/internal/ops/restore/target"
 	"pgha/internal/ops/restore/worker"
 )
 
@@ -31,16 +32,17 @@ type replacer struct {
 
 // assignedOperation returns the current operation, or fails unless it matches and is assigned to this node.
 func (r *replacer) assignedOperation(ctx context.Context, matches func(operation) bool) (op operation, err error) {
-	c, _, err := r.state.FetchWithRetry(ctx)
+	state, _, err := r.state.FetchWithRetry(ctx)
 	if err != nil {
 		return op, err
 	}
-	if c.Current == nil || !matches(*c.Current) || c.Current.Node != r.n.Config.Name {
+	if state.Current == nil || !matches(*state.Current) || state.Current.Node != r.n.Config.Name {
 		return op, cluster.Errorf(cluster.CodeConflict, "no restore step is pending on %s", r.n.Config.Name)
 	}
-	return *c.Current, nil
+	return *state.Current, nil
 }
 
+// handlePreflight serves [PreflightTask]. An empty request only asks whether this node can take part in a restore.
 func (r *replacer) handlePreflight(ctx context.Context, req PreflightRequest) (out PreflightResult, err error) {
 	if busy := r.jobs.Blocking(); busy != "" {
 		return out, cluster.Errorf(cluster.CodeConflict, "%s is in progress on %s: follow or cancel it with pgha operation",
@@ -54,40 +56,58 @@ func (r *replacer) handlePreflight(ctx context.Context, req PreflightRequest) (o
 		return out, err
 	}
 	if !req.Discard {
-		err := r.postgres.CheckMovable()
-		if err != nil && (!out.Empty || req.To == nil) {
-			return out, err
+		if err := r.postgres.CheckMovable(); err != nil {
+			if restoresIntoEmptyDir := out.Empty && req.To != nil; !restoresIntoEmptyDir {
+				return out, err
+			}
+			out.Overwrite = true // nothing is lost
 		}
-		req.Discard, out.Overwrite = err != nil, err != nil
 	}
-	if req.Aside != "" {
-		aside := asidePath(r.n, operation{Aside: filepath.Base(req.Aside)})
-		usable, err := datadirs.IsIntact(aside)
-		if err == nil && usable && req.AsideTimeline != 0 {
-			usable, err = r.canResumeFormer(ctx, aside, req.AsideTimeline)
-		}
-		out.AsideUnusable = err == nil && !usable
+	switch {
+	case req.Aside != "":
+		isUsable, err := r.isFormerDataUsable(ctx, req)
+		out.AsideUnusable = err == nil && !isUsable
 		return out, err
+	case req.To != nil:
+		err = r.estimateRestore(ctx, *req.To, req.Discard || out.Overwrite, &out)
 	}
-	if req.To == nil {
-		return out, nil
+	return out, err
+}
+
+// isFormerDataUsable reports whether an undo can start the former data that the request names.
+func (r *replacer) isFormerDataUsable(ctx context.Context, req PreflightRequest) (bool, error) {
+	aside := asidePath(r.n, operation{Aside: filepath.Base(req.Aside)})
+	isIntact, err := datadirs.IsIntact(aside)
+	if err != nil || !isIntact {
+		return false, err
 	}
-	if _, err := r.planner.Repository(); err != nil {
-		return out, cluster.Errorf(cluster.CodeConflict,
+	if req.AsideTimeline == 0 { // unknown
+		return true, nil
+	}
+	return r.canResumeFormer(ctx, aside, req.AsideTimeline)
+}
+
+// estimateRestore plans the restore of a target, and adds its backup and its cost to out.
+func (r *replacer) estimateRestore(ctx context.Context, to target.Target, overwrites bool, out *PreflightResult) error {
+	if !r.planner.HasRepository() {
+		return cluster.Errorf(cluster.CodeConflict,
 			"backups are off, so the current state could not be restored later: use --beside, or first run pgha backup on")
 	}
 	makePlan := r.planReplacement
-	if req.Discard {
+	if overwrites {
 		makePlan = r.planOverwrite
 	}
-	plan, err := makePlan(ctx, *req.To)
+	plan, err := makePlan(ctx, to)
 	if err != nil {
-		return out, message.AsRefusal(err)
+		return message.AsRefusal(err)
 	}
-	out.BackupEnd, out.Size, out.Warning = plan.First().Stop, plan.First().Size, plan.First().DamageWarning(plan.To.At)
-	out.CopiesFirst, out.Until = !req.Discard, plan.LastReached().At
+	backup := plan.First()
+	out.BackupEnd, out.Size = backup.Stop, backup.Size
+	out.Warning = backup.DamageWarning(plan.To.At)
+	out.CopiesFirst = !overwrites
+	out.Until = plan.LastReached().At
 	out.Free, err = r.disk.FreeSpace()
-	return out, err
+	return err
 }
 
 // handleHalt stops this node's PostgreSQL if the stored phase requires it. A delayed request must not stop a serving PostgreSQL.
@@ -111,26 +131,29 @@ func (r *replacer) handleHalt(ctx context.Context, _ node.None) (out HaltResult,
 			return out, err
 		}
 	}
-	if state.Current.Node != r.n.Config.Name { // its data may be an incomplete copy
+	if state.Current.Node != r.n.Config.Name { // only the restoring node's pg_control counts; a replica's may be incomplete
 		return out, nil
 	}
 	control, err := r.disk.ReadControl(ctx)
-	if control.Timeline == 0 || state.Current.Rescue != nil && !r.disk.HasDatabase() {
+	rescuesRemains := state.Current.Rescue != nil && !r.disk.HasDatabase()
+	if control.Timeline == 0 || rescuesRemains { // only the repository can tell which timeline ends here
 		control = pgdata.Control{Timeline: r.planner.ArchivedTimeline(ctx)}
 	}
-	out = HaltResult{worker.Now(r.n).UTC(), control.Timeline, control.SegmentSize, control.State == cleanShutdown}
+	out = HaltResult{
+		At: worker.Now(r.n).UTC(), Timeline: control.Timeline, SegmentSize: control.SegmentSize, Clean: control.State == cleanShutdown,
+	}
 	return out, err
 }
 
 // rebuildWorkspace returns the workspace of an in-place restore.
 func rebuildWorkspace(n *node.Node, disk *worker.Disk) engine.Workspace {
-	p := disk.Workspace("restoring")
+	w := disk.Workspace("restoring")
 	dirs, err := datadirs.ListLinked(filepath.Clean(n.Config.Postgres.DataDir))
 	n.Problem(api.CodeDataLayout, err)
 	for _, dir := range dirs {
-		p.ExternalDirs = append(p.ExternalDirs, dir.PendingPath())
+		w.ExternalDirs = append(w.ExternalDirs, dir.PendingPath())
 	}
-	return p
+	return w
 }
 
 // asidePath returns the path of an operation's former data.

@@ -11,8 +11,6 @@ import (
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -20,14 +18,15 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// isRescue reports whether a new restore is a rescue. A restore to a time is none while the last primary can run it with all nodes.
+// isRescue reports whether a new restore must run as a rescue: see package rescue. A restore to an earlier target is an ordinary one
+// if the last primary has its data and all data nodes are in service.
 func (req request) isRescue() bool {
 	if _, err := rescue.Decide(req.outage); err != nil || req.undo || req.leader != "" {
 		return false
 	}
-	ownerHasData := slices.ContainsFunc(req.outage.Nodes,
+	lastPrimaryHasData := slices.ContainsFunc(req.outage.Nodes,
 		func(d rescue.DataNode) bool { return d.Name == req.gateOwner && d.Data == api.DataDirPresent })
-	return req.to.IsLatest() || !ownerHasData || slices.ContainsFunc(req.outage.Nodes, rescue.DataNode.IsAbsent)
+	return req.to.IsLatest() || !lastPrimaryHasData || slices.ContainsFunc(req.outage.Nodes, rescue.DataNode.IsAbsent)
 }
 
 // makeRescue turns a new restore into a rescue. It reserves every timeline that a node may have used without archiving it.
@@ -71,43 +70,31 @@ func (op operation) needs(name string) bool {
 	return op.Rescue == nil || !slices.Contains(op.Rescue.Absent, name)
 }
 
+// replaysRemainingWAL reports whether the operation is a rescue to the latest state. Only that replays WAL from the node's own pg_wal.
 func (op operation) replaysRemainingWAL() bool { return op.Rescue != nil && op.Target.ArchiveEnd }
 
 // keepsFormerData reports whether the data that the restore moves aside may have the only copy of commits. It then never expires.
 func (op operation) keepsFormerData() bool {
-	return op.replaysRemainingWAL() && !op.Discard && !op.WasEmpty && slices.Contains(op.Rescue.MayBeNewer, op.Node)
+	movesDataAside := !op.Discard && !op.WasEmpty
+	return op.replaysRemainingWAL() && movesDataAside && slices.Contains(op.Rescue.MayBeNewer, op.Node)
 }
 
 // willFollow reports whether it is worth waiting for a replica after the operation.
 func (op operation) willFollow(ctx context.Context, n *node.Node, m cluster.Member) bool {
-	if !op.needs(m.Name) || op.Rescue != nil && slices.Contains(op.Rescue.MayBeNewer, m.Name) {
+	mayBeNewer := op.Rescue != nil && slices.Contains(op.Rescue.MayBeNewer, m.Name)
+	if !op.needs(m.Name) || mayBeNewer {
 		return false
 	}
 	r, err := n.FetchReport(ctx, m)
 	return err != nil || !r.DataDir.Blocked
 }
 
-// switchTimeline returns the etcd operations that let the restored timeline serve. Deleting Patroni's status key also voids the
-// watermark. After a rescue, a node moves the diverged data of an earlier timeline aside instead of rewinding it.
-func (op operation) switchTimeline(ctx context.Context, n *node.Node, timeline uint32) ([]clientv3.Op, error) {
-	writes := deletePatroniKeys(n, patroni.KeyStatus, patroni.KeySync, patroni.KeyFailover)
-	if op.Rescue == nil && !op.WasEmpty {
-		return writes, nil
-	}
-	l, err := n.Leadership(ctx)
-	if err != nil || l.View.Config == nil {
-		return writes, err
-	}
-	config, err := l.View.SkipTimelines(int(timeline), 0, true)
-	return append(writes, clientv3.OpPut(patroni.Prefix(n.Config.Cluster)+patroni.KeyConfig, config)), err
-}
-
 // describeRescue says what a rescue loses.
 func (p preflight) describeRescue() string {
 	op := p.next
 	lost := "Later commits are lost."
-	isRestoring := func(d rescue.DataNode) bool { return d.Name == op.Node && d.Repository.Continued.LSN != 0 }
-	if slices.ContainsFunc(p.outage.Nodes, isRestoring) {
+	hasRemainingWAL := func(d rescue.DataNode) bool { return d.Name == op.Node && d.Repository.Continued.LSN != 0 }
+	if slices.ContainsFunc(p.outage.Nodes, hasRemainingWAL) {
 		lost = "It then replays the WAL that remains in its data directory. Any later commits are lost."
 	}
 	if !op.Target.ArchiveEnd {

@@ -33,7 +33,7 @@ type Service struct {
 
 // New returns a node's Service.
 func New(n *node.Node, deps Deps) *Service {
-	left := &leftovers{n: n, state: deps.Store, jobs: deps.Jobs, disk: deps.Disk}
+	left := &leftovers{n: n, state: deps.Store, jobs: deps.Jobs, disk: deps.Disk, remains: copyRemains}
 	h := &holder{n: n, postgres: deps.Postgres, state: deps.Store, jobs: deps.Jobs, leftovers: left}
 	h.downtime = ops.Downtime{Postgres: deps.Postgres, Holds: deps.Holds, Reason: h.holdReason}
 	return &Service{

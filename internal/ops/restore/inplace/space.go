@@ -34,7 +34,7 @@ func (r *replacer) planReplacement(ctx context.Context, t target.Target) (select
 		return plan, err
 	}
 	switch {
-	case r.disk.HasDatabase():
+	case r.disk.HasDatabase(): // the usual case: its layout shows below what each disk needs
 	case slices.ContainsFunc(dirs, datadirs.Linked.IsTablespace):
 		return plan, nil // each disk's share of the backup is unknown
 	case datadirs.IsEmptyData(data): // the only copy may use the room that a second one must leave

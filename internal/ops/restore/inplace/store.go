@@ -3,15 +3,16 @@ package inplace
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
-
-	"pgha/internal/ops/restore/selection"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/ops/restore/selection"
 )
 
 // Key is the etcd key of the state of in-place restores, relative to the cluster prefix.
@@ -79,4 +80,52 @@ func (s *Store) save(ctx context.Context, state restoreState, rev int64, extraOp
 		s.n.Wake()
 	}
 	return err
+}
+
+// restoreState is the cluster's record of in-place restores.
+type restoreState struct {
+	Current *operation       `json:"now,omitempty"`  // in progress
+	Last    *operation       `json:"last,omitempty"` // the previous operation
+	Forks   []selection.Fork `json:"turns,omitempty"`
+}
+
+// maxForks limits the recorded forks. It exceeds the number of restores within a backup's retention.
+const maxForks = 500
+
+// resolveTarget returns the stored target if text repeats that of an interrupted restore. Otherwise "10 min ago" would mean a
+// later time on resume.
+func (state restoreState) resolveTarget(text string) string {
+	if state.Current != nil && !state.Current.Undo && state.Current.RawTo == strings.TrimSpace(text) {
+		return state.Current.To
+	}
+	return text
+}
+
+// lastApplied returns the operation that an undo reverts, or nil.
+func (state restoreState) lastApplied() *operation {
+	if state.Current != nil && (state.Current.Phase == phaseStart || state.Current.Phase == phaseFollow) {
+		return state.Current
+	}
+	return state.Last
+}
+
+// afterAbort returns the state without the current operation. If the previous restore had not served yet, it becomes current
+// again: the replicas have the former data and must not be promoted.
+func (state restoreState) afterAbort() restoreState {
+	nodeLost := state.Current != nil && !state.Current.isBeforeSwap() // nothing else allows an abort so late
+	state.Current = nil
+	lastNeverServed := state.Last != nil && state.Last.Phase == phaseStart
+	if lastNeverServed && !nodeLost {
+		state.Current = state.Last
+	}
+	return state
+}
+
+// status returns the API view of the current operation, or nil.
+func (state restoreState) status() *api.Restoring {
+	if state.Current == nil {
+		return nil
+	}
+	return &api.Restoring{What: state.Current.String(), Since: state.Current.Since, Node: state.Current.Node,
+		Serves: state.Current.Phase == phaseStopReplicas || state.Current.Phase == phaseFollow, GoOn: state.Current.resumeCommand()}
 }

@@ -14,7 +14,8 @@ import (
 	"pgha/internal/ops/restore/engine"
 )
 
-// swap moves this node's data aside and puts the restored data in its place. PostgreSQL must be stopped. It resumes after an interruption.
+// swap serves [SwapTask]. It moves this node's data aside and puts the restored data in its place. PostgreSQL must be stopped.
+// It resumes after an interruption.
 func (r *replacer) swap(ctx context.Context, _ node.None) (out engine.Result, err error) {
 	op, err := r.assignedOperation(ctx, func(op operation) bool { return op.Phase == phaseSwap })
 	if err != nil {
@@ -25,7 +26,8 @@ func (r *replacer) swap(ctx context.Context, _ node.None) (out engine.Result, er
 	}
 	data, aside := filepath.Clean(r.n.Config.Postgres.DataDir), asidePath(r.n, op)
 	restored, former := rebuildWorkspace(r.n, r.disk).DataDir(), aside
-	if op.Undo && !op.FromRepo {
+	if op.resumesFormerData() {
+		// The two directories exchange their names, which needs a third one.
 		restored, former = aside, aside+".former"
 		err = datadirs.HideLinked(data, restored)
 	} else {

@@ -65,3 +65,12 @@ type TimelineStatus struct {
 	Timeline uint32 `json:"timeline"`
 	Archived bool   `json:"whole"`
 }
+
+// PrepareTask restores into a new directory on the primary's host while PostgreSQL runs.
+var PrepareTask = node.Task[PrepareRequest, node.None]{Name: "prepare-restore"}
+
+// PrepareRequest names the restore and its target.
+type PrepareRequest struct {
+	ID string        `json:"id"`
+	To target.Target `json:"to"`
+}

@@ -36,6 +36,7 @@ func (r *replacer) highestTimeline(ctx context.Context) (highest uint32) {
 	return max(highest, slices.Max(append(known, 0)))
 }
 
+// timelineStatus serves [TimelineArchivedTask].
 func (r *replacer) timelineStatus(ctx context.Context, _ node.None) (out TimelineStatus, err error) {
 	conn, err := r.n.ConnectLocalPostgres(ctx)
 	if err != nil {
@@ -53,8 +54,8 @@ func (r *replacer) timelineStatus(ctx context.Context, _ node.None) (out Timelin
 	}
 	out.Timeline = s.Timeline
 	e, offErr := r.planner.Repository()
-	if offErr != nil { // backups are off
-		return TimelineStatus{s.Timeline, true}, nil
+	if offErr != nil { // backups are off, so there is nothing to wait for
+		return TimelineStatus{Timeline: s.Timeline, Archived: true}, nil
 	}
 	info, err := e.Info(ctx)
 	if err != nil || len(info.Backups) == 0 {
@@ -62,8 +63,10 @@ func (r *replacer) timelineStatus(ctx context.Context, _ node.None) (out Timelin
 	}
 	for _, repo := range info.Repos { // a node's repository may still be catching up
 		archive, listErr := e.Archive(ctx, repo.Number, info.Backups[len(info.Backups)-1].Archive)
-		if _, hasHistory := archive.Forks[s.Timeline]; hasHistory && archive.LastFileStart(s.Timeline, wal.DefaultSegmentSize) > 0 {
-			return TimelineStatus{s.Timeline, true}, nil
+		_, hasHistory := archive.Forks[s.Timeline]
+		hasWAL := archive.LastFileStart(s.Timeline, wal.DefaultSegmentSize) > 0 // any segment size tells that
+		if hasHistory && hasWAL {
+			return TimelineStatus{Timeline: s.Timeline, Archived: true}, nil
 		}
 		err = cmp.Or(err, listErr)
 	}
@@ -74,7 +77,8 @@ func (r *replacer) timelineStatus(ctx context.Context, _ node.None) (out Timelin
 // since been reused, and the repository would confuse the two.
 func decideResumable(stoppedOn uint32, local map[uint32]wal.Fork, stored pgbackrest.Archive) bool {
 	for t, fork := range local {
-		if other, ok := stored.Forks[t]; t > stoppedOn && ok && other != fork {
+		archived, isArchived := stored.Forks[t]
+		if isReused := isArchived && archived != fork; isReused && t > stoppedOn {
 			return false
 		}
 	}

@@ -30,7 +30,8 @@ func (op operation) readUsers(ctx context.Context, n *node.Node) external.Users 
 	return users
 }
 
-// reportRevivedAccess also records events, because no terminal may be attached.
+// reportRevivedAccess warns of users to whom the restore has given back a login, a password or a right. It also records each
+// warning as an event, because no terminal may be attached.
 func (op operation) reportRevivedAccess(ctx context.Context, n *node.Node, run *ops.Run, former external.Users) {
 	if !op.rewinds() {
 		return

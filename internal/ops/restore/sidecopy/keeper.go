@@ -114,7 +114,7 @@ func (k *Keeper) startSide(ctx context.Context, t target.Target) (_ api.Beside, 
 	if existing := k.sideInfo(); existing != nil {
 		return api.Beside{}, errSideExists(*existing)
 	}
-	ctx, claim, err := worker.ClaimBackups(ctx, k.n, sideName(t.String()), true)
+	ctx, claim, err := worker.ClaimForScratch(ctx, k.n, sideName(t.String()))
 	if err != nil {
 		return api.Beside{}, err
 	}

@@ -10,9 +10,20 @@ import (
 	"pgha/internal/ops/restore/selection"
 )
 
-// ClaimBackups claims all backups for work that has yet to choose one. The context is canceled when the work is given up.
-func ClaimBackups(ctx context.Context, n *node.Node, what string, scratch bool) (context.Context, *node.Claim, error) {
-	claim := n.Claim(api.Claim{What: what, Reads: true, Scratch: scratch})
+// ClaimBackups claims all backups for work that has yet to choose one, so that no node deletes them. what names the work for the
+// operator. The returned context is canceled when the claim is given up.
+func ClaimBackups(ctx context.Context, n *node.Node, what string) (context.Context, *node.Claim, error) {
+	return acquire(ctx, n, api.Claim{What: what, Reads: true})
+}
+
+// ClaimForScratch is [ClaimBackups] for work whose files can be made again. The node gives such work up if it needs the disk space.
+func ClaimForScratch(ctx context.Context, n *node.Node, what string) (context.Context, *node.Claim, error) {
+	return acquire(ctx, n, api.Claim{What: what, Reads: true, Scratch: true})
+}
+
+// acquire also waits for the deletions of backups that began before the claim was visible.
+func acquire(ctx context.Context, n *node.Node, needs api.Claim) (context.Context, *node.Claim, error) {
+	claim := n.Claim(needs)
 	ctx = claim.Bind(ctx)
 	if err := n.AwaitDeletions(ctx); err != nil {
 		claim.Release()
@@ -21,7 +32,8 @@ func ClaimBackups(ctx context.Context, n *node.Node, what string, scratch bool) 
 	return ctx, claim, nil
 }
 
-// ReleaseOnError is deferred by work whose copy outlasts it if it succeeds.
+// ReleaseOnError releases the claim if *err is set, and adds to that error why the claim was given up, if it was.
+// Work defers it if its copy, and so its claim, outlasts it after a success.
 func ReleaseOnError(claim *node.Claim, err *error) {
 	if *err != nil {
 		*err = claim.Explain(*err)
@@ -29,7 +41,8 @@ func ReleaseOnError(claim *node.Claim, err *error) {
 	}
 }
 
-// TrackCopy is [Jobs.TrackProgress] for a copy with a claim, which it fits to each backup that the copy tries.
+// TrackCopy is [Jobs.TrackProgress] for a copy with a claim. Before each backup that the copy tries, it narrows the claim to that
+// backup, and adds the disk space that the copy needs.
 func (j *Jobs) TrackCopy(claim *node.Claim) engine.Hooks {
 	hooks := j.TrackProgress()
 	hooks.Copying = func(ctx context.Context, w engine.Workspace, c selection.Candidate) error {
@@ -37,16 +50,16 @@ func (j *Jobs) TrackCopy(claim *node.Claim) engine.Hooks {
 		for _, dir := range w.ExternalDirs {
 			dirs = append(dirs, filepath.Dir(dir))
 		}
-		repo, hadAll := c.OnlyRepo(), false
+		repo, coveredAllBackups := c.OnlyRepo(), false
 		claim.Update(func(needs *api.Claim) {
-			hadAll = needs.Backup == ""
+			coveredAllBackups = needs.Backup == ""
 			needs.Backup, needs.Repo = c.Label, repo
 			needs.Bytes, needs.Dirs = c.Size, dirs
 		})
-		if hadAll {
+		if coveredAllBackups {
 			return nil
 		}
-		return j.n.AwaitDeletions(ctx)
+		return j.n.AwaitDeletions(ctx) // this backup was unclaimed while another one was tried
 	}
 	return hooks
 }
