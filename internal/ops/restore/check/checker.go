@@ -45,6 +45,7 @@ func (ch *Checker) Endpoint() node.Endpoint {
 	})
 }
 
+// check serves [Task].
 func (ch *Checker) check(ctx context.Context, req Request) (api.RestoreCheck, error) {
 	ctx, release, err := ch.jobs.BeginIdle(ctx, worker.CheckJobName)
 	if err != nil {
@@ -71,7 +72,7 @@ func (ch *Checker) checkCopy(ctx context.Context, claim *node.Claim, share pace.
 	if err != nil {
 		return c, err
 	}
-	primaryTime := ch.primaryTime(ctx) // before the plan, at whose WAL a paced replay ends
+	primaryTime := ch.primaryTime(ctx) // read before the plan, because a paced replay ends at the WAL that the plan has seen
 	plan, err := ch.planner.Plan(ctx, target.Latest())
 	if err != nil {
 		return Conclude(ctx, c, message.AsRefusal(err))
@@ -97,7 +98,7 @@ func (ch *Checker) checkCopy(ctx context.Context, claim *node.Claim, share pace.
 	c.Backup, c.Duration = s.From.Label, time.Since(start)
 	rested := pace.Rested(ctx)
 	c, err = checkIntegrity(ctx, s.Server, c, primaryTime)
-	c.Duration -= rested // it predicts a real restore, which never rests
+	c.Duration -= rested // the duration predicts a real restore, which is not paced
 	c.Warning = s.From.SuspectWarning()
 	if c.Damaged {
 		ch.recordFailedCheck(ctx, s.From)

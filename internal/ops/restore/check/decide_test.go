@@ -22,7 +22,7 @@ func TestDecideFresh(t *testing.T) {
 		{time.Time{}, "has no heartbeat"},
 	} {
 		if err := decideFresh(now, tc.newest, time.Hour); (err == nil) != (tc.want == "") ||
-			err != nil && !strings.Contains(err.Error(), tc.want) {
+			(err != nil && !strings.Contains(err.Error(), tc.want)) {
 			t.Errorf("the newest heartbeat is of %s: %v, want %q", tc.newest, err, tc.want)
 		}
 	}

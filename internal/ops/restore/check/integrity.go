@@ -110,7 +110,7 @@ func (s Server) verifyChecksums(ctx context.Context) error {
 // amcheckCorruptExit is pg_amcheck's exit code for corruption.
 const amcheckCorruptExit = 2
 
-// amcheckError distinguishes corruption from an incomplete check, for example after an OOM kill of the scratch server.
+// amcheckError distinguishes corruption from an incomplete check, for example after an OOM kill of the temporary server.
 func (s Server) amcheckError(err error) error {
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != amcheckCorruptExit || s.hasExited() {

@@ -41,28 +41,23 @@ func chooseChecker(ctx context.Context, n *node.Node) (c sidecopy.Survey, name s
 	return c, name, err
 }
 
-// decideChecker is [sidecopy.decideHost] for a check, which ignores side instances. If no node can restore, a reachable node, preferably a
-// replica, runs the check to report the reason.
-func decideChecker(c sidecopy.Survey) (string, error) {
-	var first string
-	for _, primary := range []bool{false, true} {
-		for _, name := range c.DataNodes {
-			if (name == c.Leader) != primary {
-				continue
-			}
-			a := c.Statuses[name]
-			if a.Err == nil {
-				return name, nil
-			}
-			if first == "" && errors.As(a.Err, new(*cluster.Error)) {
-				first = name
-			}
+// decideChecker chooses a node that can restore the latest state, preferably a replica. If none can, a node that has answered with a
+// refusal runs the check, so that its result has the reason.
+func decideChecker(s sidecopy.Survey) (string, error) {
+	var firstRefusing string
+	for _, name := range s.ReplicasFirst() {
+		err := s.Statuses[name].Err
+		if err == nil {
+			return name, nil
+		}
+		if firstRefusing == "" && errors.As(err, new(*cluster.Error)) {
+			firstRefusing = name
 		}
 	}
-	if first == "" {
+	if firstRefusing == "" {
 		return "", cluster.Errorf(cluster.CodeUnavailable, "no data node is reachable for the restore: see pgha status")
 	}
-	return first, nil
+	return firstRefusing, nil
 }
 
 func planCheck(ctx context.Context, n *node.Node, _ node.None) (api.Plan, error) {

@@ -35,7 +35,7 @@ func DeleteLinked(former, live string) error {
 		switch {
 		case slices.ContainsFunc(used, func(u Linked) bool { return u.Path == p.Path }):
 			continue // the node was recloned since
-		case p.BaseDir() != p.Path:
+		case p.BaseDir() != p.Path: // a subdirectory that a restore has created
 			if err := owner.RemoveAll(p.Path); err != nil {
 				return fmt.Errorf("remove a tablespace or WAL directory: %w", err)
 			}
@@ -46,7 +46,7 @@ func DeleteLinked(former, live string) error {
 			return fmt.Errorf("remove a tablespace or WAL directory: %w", err)
 		}
 		for _, e := range entries {
-			if p.IsTablespace() && !strings.HasPrefix(e.Name(), "PG_") || !p.IsTablespace() && !walEntryRE.MatchString(e.Name()) {
+			if !p.isPostgresEntry(e.Name()) {
 				continue
 			}
 			if err := owner.RemoveAll(filepath.Join(p.Path, e.Name())); err != nil {
@@ -55,4 +55,12 @@ func DeleteLinked(former, live string) error {
 		}
 	}
 	return nil
+}
+
+// isPostgresEntry reports whether PostgreSQL creates entries of this name in the directory.
+func (l Linked) isPostgresEntry(name string) bool {
+	if l.IsTablespace() {
+		return strings.HasPrefix(name, "PG_")
+	}
+	return walEntryRE.MatchString(name)
 }

@@ -17,12 +17,13 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// TryCandidates calls try until a candidate succeeds. It returns a description of the damaged backups before that one.
-func (r *Recovery) TryCandidates(ctx context.Context, plan selection.Plan, try func(c selection.Candidate, last bool) error,
-) (string, error) {
-	var skipped string
+// TryCandidates calls try with the plan's candidates until one succeeds. isLast tells it that no other candidate follows.
+// After a failure only those are tried that cannot fail for the same reason. skipped describes the damaged backups that were passed.
+func (r *Recovery) TryCandidates(ctx context.Context, plan selection.Plan, try func(c selection.Candidate, isLast bool) error,
+) (skipped string, err error) {
 	var firstDamage error
-	for remaining := slices.Clone(plan.Candidates); ; {
+	remaining := slices.Clone(plan.Candidates)
+	for {
 		c := remaining[0]
 		err := try(c, len(remaining) == 1)
 		plan.Record(ctx, findEvidence(c, err, r.readLogTail(), plan.SegmentSize)...)
@@ -30,48 +31,70 @@ func (r *Recovery) TryCandidates(ctx context.Context, plan selection.Plan, try f
 			return skipped, err
 		}
 		remaining = slices.DeleteFunc(remaining[1:], func(next selection.Candidate) bool { return !isWorthTrying(next, c, plan.To, err) })
-		if errors.As(err, new(*pgbackrest.Error)) && len(remaining) > 0 {
+		if isPgBackRestError(err) && len(remaining) > 0 {
 			remaining = filterReachable(ctx, plan.Repository, remaining)
 		}
-		var unreached TargetNotReachedError
-		switch {
-		case len(remaining) == 0 && errors.As(err, &unreached):
-			return skipped, errors.Join(firstDamage, unreachableTargetError{refuseNotReached(plan.To, unreached), unreached})
-		case len(remaining) == 0:
-			return skipped, cmp.Or(firstDamage, adviseEarlierTime(c, err))
-		case errors.As(err, new(damagedBackupError)):
+		if len(remaining) == 0 {
+			return skipped, explainFailure(plan.To, c, err, firstDamage)
+		}
+		if isDamagedBackup(err) {
 			text := fmt.Sprintf("the backup %s cannot be restored (%s), so pgha tried %s", c.Label, err, remaining[0].Label)
-			skipped, firstDamage = message.JoinWarnings(skipped, text), cmp.Or(firstDamage, err)
+			skipped = message.JoinWarnings(skipped, text)
+			firstDamage = cmp.Or(firstDamage, err)
 		}
 	}
 }
 
-// isWorthTrying reports whether the next candidate can succeed after a candidate failed with err.
+// explainFailure returns the error for the operator after the last candidate has failed with err.
+// firstDamage is the error of the first damaged backup before it, or nil. It takes precedence, because that backup was the best.
+func explainFailure(to target.Target, last selection.Candidate, err, firstDamage error) error {
+	if unreached, ok := errors.AsType[TargetNotReachedError](err); ok {
+		return errors.Join(firstDamage, unreachableTargetError{refuseNotReached(to, unreached), unreached})
+	}
+	return cmp.Or(firstDamage, adviseEarlierTime(last, err))
+}
+
+// isWorthTrying reports whether the candidate next can succeed after the candidate failed has ended with err.
+// The kind of failure says what next must have that failed lacked.
 func isWorthTrying(next, failed selection.Candidate, to target.Target, err error) bool {
-	var later selection.LaterBackupError
-	var unreached TargetNotReachedError
-	var early earlyEndError
-	switch {
-	case errors.As(err, &unreached):
-		if next.IsSuspect() && selection.CompareBackups(next.Backup, failed.Backup) > 0 && next.Stop.After(unreached.lastCommit) {
-			return true // the WAL between the two may be damaged
-		}
-		// A restore point may be older than the backup.
-		return next.Timeline != failed.Timeline || to.Point != "" && selection.CompareBackups(next.Backup, failed.Backup) < 0
-	case next.Timeline != failed.Timeline:
-		return false // the target may well be on the first timeline, and then this one has another state
-	case errors.As(err, &early):
+	isNewer := selection.CompareBackups(next.Backup, failed.Backup) > 0
+	isOlder := selection.CompareBackups(next.Backup, failed.Backup) < 0
+	isOnOtherTimeline := next.Timeline != failed.Timeline
+
+	// The WAL ended before the target.
+	if unreached, ok := errors.AsType[TargetNotReachedError](err); ok {
+		// A newer backup was tried later only because it is suspect. It gets past WAL that may be damaged.
+		beginsAfterEnd := isNewer && next.IsSuspect() && next.Stop.After(unreached.lastCommit)
+		mayPrecedePoint := isOlder && to.Point != ""
+		return isOnOtherTimeline || beginsAfterEnd || mayPrecedePoint
+	}
+	// After any other failure the target may well be on the first timeline, and another timeline would give a different state.
+	if isOnOtherTimeline {
+		return false
+	}
+	// The replay ended at damaged WAL, so the backup must end after that place.
+	if early, ok := errors.AsType[earlyEndError](err); ok {
 		return next.StopLSN > early.position
-	case errors.As(err, &later):
+	}
+	// A wrong clock has dated the backup too early, so it must really end before the target.
+	if later, ok := errors.AsType[selection.LaterBackupError](err); ok {
 		return next.StopLSN <= later.Target
-	case errors.As(err, new(walFetchError)), errors.As(err, new(LateTablespaceError)):
-		return selection.CompareBackups(next.Backup, failed.Backup) > 0 // older backups need the same WAL
 	}
-	text := err.Error()
-	if e := new(pgbackrest.Error); errors.As(err, &e) {
-		text = e.Output
+	// Some WAL cannot be fetched or replayed here, and every older backup needs it too.
+	if errors.As(err, new(walFetchError)) || errors.As(err, new(LateTablespaceError)) {
+		return isNewer
 	}
-	return errors.As(err, new(damagedBackupError)) && !strings.Contains(text, "No space left")
+	// Any other backup may replace a damaged one. All remaining failures lie with this host, and would recur.
+	return isDamagedBackup(err) && !isDiskFull(err)
+}
+
+// isDiskFull reports whether pgBackRest or PostgreSQL has printed the operating system's message for a full disk.
+func isDiskFull(err error) bool {
+	output := err.Error()
+	if failure, ok := errors.AsType[*pgbackrest.Error](err); ok {
+		output = failure.Output
+	}
+	return strings.Contains(output, "No space left")
 }
 
 // filterReachable removes the candidates of unreachable repositories: each would wait for the same timeouts.
@@ -100,10 +123,14 @@ func adviseEarlierTime(c selection.Candidate, err error) error {
 	if !errors.As(err, &failed) {
 		return err
 	}
-	bad, invalid := wal.ParseSegment(failed.file) // fails for a history file
+	unreadable, notSegment := wal.ParseSegment(failed.file)
+	if notSegment != nil { // a history file
+		return err
+	}
 	var last time.Time
 	for file, at := range c.Archived {
-		if invalid == nil && file.Timeline <= bad.Timeline && selection.SegmentBefore(file, bad) && at.After(last) {
+		precedes := file.Timeline <= unreadable.Timeline && selection.SegmentBefore(file, unreadable)
+		if precedes && at.After(last) {
 			last = at
 		}
 	}

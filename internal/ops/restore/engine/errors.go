@@ -1,17 +1,33 @@
 package engine
 
 import (
+	"errors"
 	"time"
 
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/target"
+	"pgha/internal/pg/pgbackrest"
 )
+
+// The type of an attempt's error says where the fault lies. isWorthTrying derives from it which backup can do better:
+//
+//	damagedBackupError          the backup               any other backup
+//	walFetchError               an archived WAL file     a newer backup
+//	LateTablespaceError         WAL unfit for this host  a newer backup
+//	earlyEndError               a WAL record             a backup that ends after it
+//	selection.LaterBackupError  the backup's date        a backup that ends before the target
+//	TargetNotReachedError       the end of the WAL       above all one on another timeline
+//	any other error             this host                none
 
 // damagedBackupError is a failure that another backup may not have.
 type damagedBackupError struct{ error }
 
 func (d damagedBackupError) Unwrap() error { return d.error }
+
+func isDamagedBackup(err error) bool { return errors.As(err, new(damagedBackupError)) }
+
+func isPgBackRestError(err error) bool { return errors.As(err, new(*pgbackrest.Error)) }
 
 // TargetNotReachedError means that the WAL ends before the recovery target.
 type TargetNotReachedError struct{ lastCommit time.Time } // zero if there is no commit
@@ -24,7 +40,8 @@ func (e TargetNotReachedError) Error() string {
 // walFetchError means that the repository failed before the server reached its target. The replay can resume.
 type walFetchError struct {
 	error
-	reason, file string
+	reason string // the error without its advice, for the progress line before a retry
+	file   string
 }
 
 func (e walFetchError) Unwrap() error { return e.error }
@@ -43,7 +60,8 @@ type LateTablespaceError struct{ error }
 // Unwrap returns the refusal for the operator.
 func (e LateTablespaceError) Unwrap() error { return e.error }
 
-// unreachableTargetError is the refusal for a target that is not in the WAL.
+// unreachableTargetError is what the operator sees when no candidate reaches the target. It has the text of the refusal, and callers
+// still find the [TargetNotReachedError] in it.
 type unreachableTargetError struct {
 	error
 	cause TargetNotReachedError

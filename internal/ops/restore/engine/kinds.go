@@ -16,7 +16,7 @@ import (
 )
 
 // RestoreScratch restores the plan's target into a server that is thrown away after use. A failure leaves nothing behind.
-func (w Workspace) RestoreScratch(ctx context.Context, plan selection.Plan, readOnly bool, hooks Hooks) (recovered, error) {
+func (w Workspace) RestoreScratch(ctx context.Context, plan selection.Plan, readOnly bool, hooks Hooks) (Recovered, error) {
 	r := Recovery{Workspace: w, readOnly: readOnly, Background: true, besideLive: true, Hooks: hooks}
 	r.layout = func(ctx context.Context, _ selection.Candidate, opts *pgbackrest.RestoreOptions) error {
 		opts.TablespaceDir = w.tablespacesDir()
@@ -76,7 +76,8 @@ func (w Workspace) OverwriteRecovery(plan selection.Plan, hooks Hooks) *Recovery
 	return &Recovery{Workspace: w, layout: layout, durable: true, Hooks: hooks}
 }
 
-// allowDelta lets pgBackRest overwrite remains. It refuses a directory with files unless it recognizes a database or its own copy.
+// allowDelta lets pgBackRest overwrite the remains of a database. pgBackRest refuses a directory with files unless PG_VERSION or
+// backup.manifest is among them, so an empty manifest is created.
 func (w Workspace) allowDelta() error {
 	if !datadirs.IsMissing(filepath.Join(w.DataDir(), "PG_VERSION")) {
 		return nil
@@ -84,7 +85,7 @@ func (w Workspace) allowDelta() error {
 	return fsx.WriteFile(filepath.Join(w.DataDir(), "backup.manifest"), nil, 0o600, w.UID, w.GID)
 }
 
-// Resume continues former data from where it stopped, on a new timeline, so that its WAL is not confused with the WAL archived
+// Resume starts data that a restore has moved aside, on a new timeline, so that its WAL is not confused with the WAL archived
 // since. It changes no committed data and is idempotent.
 func (w Workspace) Resume(ctx context.Context, restoreCommand string, hooks Hooks) (out Result, err error) {
 	if info, err := patroni.InspectDataDir(w.DataDir()); err != nil || info.State != patroni.DataDirValid {

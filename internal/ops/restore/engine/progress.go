@@ -22,7 +22,7 @@ func (s *Server) whileWorking(ctx context.Context, wait func(context.Context) er
 	})
 }
 
-// sessionsProbe sees the work of a scratch server's sessions. Their clients, such as pg_amcheck, only wait.
+// sessionsProbe sees the work of a temporary server's sessions. Their clients, such as pg_amcheck, only wait.
 func sessionsProbe(postmasterPID int) stall.Probe {
 	var meter procstat.Meter
 	return func(context.Context) bool {

@@ -15,7 +15,7 @@ import (
 	"pgha/tests/kit/safety"
 )
 
-// checkRestore restores a target into a scratch server and checks the result of a query. It returns the warning.
+// checkRestore restores a target into a temporary server and checks the result of a query. It returns the warning.
 func checkRestore(t *testing.T, f *restoretest.Fixture, to target.Target, query, want string) string {
 	t.Helper()
 	got, err := workspaceOf(f).RestoreScratch(t.Context(), planOf(t, f, to), true, Hooks{})

@@ -5,15 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"strconv"
 	"strings"
-	"time"
 
 	"pgha/internal/base/wal"
-	"pgha/internal/model/cluster"
-	"pgha/internal/ops/restore/locate"
-	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
 )
@@ -38,12 +33,13 @@ func (r *Recovery) Replay(ctx context.Context, timeline uint32, overrides map[st
 			return s, nil
 		}
 		var failed walFetchError
-		prepared, _ := strconv.Atoi(set["max_prepared_transactions"]) // pg_controldata prints a number
+		prepared, _ := strconv.Atoi(set["max_prepared_transactions"])                                    // pg_controldata prints a number
+		exceedsPreparedLimit := strings.Contains(err.Error(), "maximum number of prepared transactions") // PostgreSQL's message
 		switch {
 		case errors.As(err, &failed) && retries > 0:
 			retries--
 			r.Hooks.retrying(failed.reason)
-		case strings.Contains(err.Error(), "maximum number of prepared transactions") && prepared < maxPreparedXacts:
+		case exceedsPreparedLimit && prepared < maxPreparedXacts:
 			// The limit was raised after the backup and lowered again since.
 			set["max_prepared_transactions"] = strconv.Itoa(max(16, 4*prepared))
 		default:
@@ -80,7 +76,7 @@ func stopBefore(lsn uint64) map[string]string {
 
 // replayToPosition replays the records that begin before a position.
 func (r *Recovery) replayToPosition(ctx context.Context, c selection.Candidate, lsn uint64) (*Server, error) {
-	if lsn <= c.StopLSN { // no record need follow
+	if lsn <= c.StopLSN { // stop at the backup's end: a target position would need a record after it
 		return r.Replay(ctx, c.Timeline, map[string]string{"recovery_target": "immediate"})
 	}
 	return r.Replay(ctx, c.Timeline, stopBefore(lsn))
@@ -101,8 +97,6 @@ func (r *Recovery) ReplayAndStop(ctx context.Context, timeline uint32, lsn uint6
 	return err
 }
 
-var stoppedBeforeRE = regexp.MustCompile(`recovery stopping before (?:commit|abort) of transaction \d+, time (\S+ \S+)`)
-
 // targetSettings returns PostgreSQL's settings for the target. They go on the server's command line, which needs no quoting: pgBackRest
 // would write a restore point's name into a file unescaped.
 func targetSettings(t target.Target) map[string]string {
@@ -113,61 +107,4 @@ func targetSettings(t target.Target) map[string]string {
 		return nil
 	}
 	return map[string]string{"recovery_target_time": t.String()}
-}
-
-// replayToTime replays a fresh copy up to the plan's time.
-func (r *Recovery) replayToTime(ctx context.Context, plan selection.Plan, c selection.Candidate) (*Server, error) {
-	found, err := plan.FindStop(ctx, c, r.DataDir())
-	if err != nil {
-		return nil, err
-	}
-	r.stopWarning = describeStop(found)
-	stop := found.Stops[0]
-	if !found.Floor {
-		return r.replayToPosition(ctx, c, stop.Position)
-	}
-	// PostgreSQL may get WAL that the search did not, and reaches the time when it sees a later commit.
-	s, err := r.Replay(ctx, c.Timeline, targetSettings(plan.To))
-	if unreached, ok := errors.AsType[TargetNotReachedError](err); ok && c.Abandoned {
-		if s, err = r.Replay(ctx, c.Timeline, nil); err == nil {
-			s.lastCommit = unreached.lastCommit
-		}
-	}
-	if err != nil {
-		return nil, err
-	}
-	_, end, err := s.newTimeline(ctx)
-	unproven := found.Unreadable != nil && logTime(stoppedBeforeRE, s.readLogTail()).Sub(plan.To.At) > locate.MaxPause
-	if err == nil && end >= stop.Position && !unproven {
-		return s, nil
-	}
-	s.Kill() // it has stopped at the commit of a fast clock
-	switch {
-	case err != nil:
-		return nil, err
-	case found.Unreadable != nil:
-		return nil, cluster.Errorf(cluster.CodeUnavailable, "%s. Repeat the command when the file is available", r.stopWarning)
-	case !c.Abandoned:
-		return nil, TargetNotReachedError{stop.Last}
-	}
-	if err := r.CopyBackup(ctx, plan.Repository, c); err != nil {
-		return nil, err
-	}
-	return r.replayToPosition(ctx, c, stop.Position)
-}
-
-// describeStop returns the warnings about a stop.
-func describeStop(found locate.Result) (warning string) {
-	if found.Stepped {
-		warning = "the primary's clock was wrong for a while, so the restore went by the position of that time, " +
-			wal.FormatLSN(found.Stops[0].Position)
-	}
-	if found.Ahead > 0 {
-		warning = message.JoinWarnings(warning, fmt.Sprintf("the primary's clock was about %s ahead of the repository's at that time: "+
-			"if the primary's was wrong, this state is that much older than you asked for", found.Ahead.Round(time.Minute)))
-	}
-	if found.Unreadable != nil {
-		warning = message.JoinWarnings(warning, "the check for a stepped clock is incomplete: "+found.Unreadable.Error())
-	}
-	return warning
 }

@@ -53,7 +53,7 @@ func TestInterruptedCopyIsCleanedUp(t *testing.T) {
 	}
 }
 
-// assertCleanedUp fails if a scratch server left files or processes.
+// assertCleanedUp fails if a temporary server left files or processes.
 func assertCleanedUp(t *testing.T, when string, p Workspace) {
 	t.Helper()
 	for _, dir := range []string{p.Dir, p.RunDir} {

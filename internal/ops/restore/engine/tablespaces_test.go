@@ -22,7 +22,7 @@ func TestDecideOverwrite(t *testing.T) {
 			"the tablespace in /slow was created after the backup"},
 	} {
 		if err := CheckTablespacesInBackup(tc.current, tc.backup); (err == nil) != (tc.want == "") ||
-			err != nil && !strings.Contains(err.Error(), tc.want) {
+			(err != nil && !strings.Contains(err.Error(), tc.want)) {
 			t.Errorf("%s: %v, want %q", tc.name, err, tc.want)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 // before, for example while backups were off. Replicas and the repository would then confuse the two timelines, and Patroni
 // promotes no node below the highest timeline that it has seen.
 
-// reserveTimelines writes placeholders so that a recovery along parent picks an ID above p.highestTimeline.
+// reserveTimelines writes placeholders so that a recovery along parent picks an ID above w.HighestTimeline.
 func (w Workspace) reserveTimelines(parent uint32) error {
 	for t := parent + 1; t <= w.HighestTimeline; t++ {
 		file := datadirs.HistoryFile(w.DataDir(), t)

@@ -84,7 +84,8 @@ func (w Workspace) eachRelationFile(pattern string, visit func(root *os.Root, di
 			found = true
 			dir, name := filepath.Split(file)
 			err := visit(root, dir, name)
-			if err == nil && (i+1 == len(files) || !strings.HasPrefix(files[i+1], dir)) {
+			isLastInDir := i+1 == len(files) || !strings.HasPrefix(files[i+1], dir)
+			if err == nil && isLastInDir {
 				err = fsx.SyncDir(filepath.Join(base, dir))
 			}
 			if err != nil {
@@ -114,8 +115,12 @@ func (s *Server) exportUnlogged(ctx context.Context) (notes []string, err error)
 		return errors.Join(root.RemoveAll(file), root.Link(dir+name, file))
 	})
 	exports := UnloggedExportDir(s.DataDir())
-	if _, statErr := os.Lstat(exports); err != nil || !held && statErr != nil {
+	if err != nil {
 		return nil, err
+	}
+	_, statErr := os.Lstat(exports)
+	if hasEarlierExport := statErr == nil; !held && !hasEarlierExport {
+		return nil, nil
 	}
 	databases, err := external.NamesIn(ctx, s.Connect, "postgres", external.OpenDatabasesSQL)
 	if err != nil {
@@ -123,7 +128,7 @@ func (s *Server) exportUnlogged(ctx context.Context) (notes []string, err error)
 	}
 	for _, database := range databases {
 		file := filepath.Join(exports, url.QueryEscape(database)+".sql")
-		if _, statErr := os.Lstat(file); statErr != nil { // the export of an earlier attempt is complete
+		if _, statErr := os.Lstat(file); statErr != nil { // an existing file is the complete export of an earlier attempt
 			save := func(tx pgx.Tx) error { return saveUnlogged(ctx, tx.Conn(), file) }
 			if err := external.RunMaintenanceTx(ctx, s.Connect, database, save); err != nil {
 				return nil, fmt.Errorf("save the rows of unlogged tables: %w. Fix the cause and repeat the command. "+

@@ -77,8 +77,8 @@ func decideReached(plan selection.Plan, c selection.Candidate, end recoveryEnd) 
 			return "", cluster.Errorf(cluster.CodeConflict, "another restore point %q was created at %s: repeat with --to %q",
 				to.Point, message.Time(end.point), target.Target{At: plan.PointTime})
 		}
-	case to.Position.IsSet(): // PostgreSQL fails unless it gets there
-	case to.At.IsZero():
+	case to.Position.IsSet(): // nothing to check: PostgreSQL fails unless it gets there
+	case to.At.IsZero(): // the end of the timeline
 		if end.position < c.WALEnd {
 			refusal := cluster.Errorf(cluster.CodeConflict,
 				"the replay ended before the end of the WAL%s: later WAL is damaged or missing. Choose an earlier time", message.LastCommit(end.lastCommit))

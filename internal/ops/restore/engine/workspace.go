@@ -16,7 +16,7 @@ import (
 	"pgha/internal/pg/pgtool"
 )
 
-// Workspace holds the directories and environment of a single scratch server.
+// Workspace holds the directories and environment of a single temporary server.
 type Workspace struct {
 	// Dir holds the data. It is on the live database's disk, which has the space.
 	Dir string

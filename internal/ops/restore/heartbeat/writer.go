@@ -54,11 +54,11 @@ type Writer struct {
 	// repository returns nil while backups are off.
 	repository func() selection.Repository
 
-	written   time.Time // just before the last heartbeat
-	snapshot  string    // just after it; it changes when a write transaction ends
-	position  string    // of the WAL at the last run
+	written   time.Time // the time just before the last heartbeat
+	snapshot  string    // the transaction snapshot just after it, which changes when a write transaction ends
+	position  string    // the WAL position at the last run
 	quietRuns int
-	skipped   bool // by the last run
+	skipped   bool // the last run has written no heartbeat
 
 	// archivedUntil is set while the newest archived commit may be over a minute old.
 	archivedUntil atomic.Pointer[time.Time]

@@ -105,7 +105,8 @@ func TestDecideStep(t *testing.T) {
 			"", "resume with pgha restore undo"},
 	} {
 		got, err := decideStep(tc.request)
-		if tc.err != "" && (err == nil || !strings.Contains(err.Error(), tc.err)) || tc.err == "" && err != nil || got != tc.want {
+		hasWrongError := (err == nil) != (tc.err == "") || (err != nil && !strings.Contains(err.Error(), tc.err))
+		if hasWrongError || got != tc.want {
 			t.Errorf("%s: %q, %v", tc.name, got, err)
 		}
 	}

@@ -22,7 +22,8 @@ func TestDecideSpaceByDisk(t *testing.T) {
 			"(/fast); or repeat with --discard"},
 		{"all is in tablespaces", map[string]*diskSpace{"/data": {need: -5}}, ""},
 	} {
-		if err := decideSpaceByDisk(tc.disks); (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+		err := decideSpaceByDisk(tc.disks)
+		if (err == nil) != (tc.want == "") || (err != nil && !strings.Contains(err.Error(), tc.want)) {
 			t.Errorf("%s: %v, want %q", tc.name, err, tc.want)
 		}
 	}

@@ -208,7 +208,11 @@ func (o offsets) withWrongPeriods(found []int) []int {
 	}
 	// The steps exceed a pause, so a time this near the target is right, and shows on which side the target lies.
 	out = slices.DeleteFunc(out, func(k int) bool {
-		return !slices.Contains(found, k) && (-pause < o[k] && o[k] <= 0 || 0 < o[k-1] && o[k-1] < pause)
+		if slices.Contains(found, k) {
+			return false
+		}
+		nextIsJustBefore := -pause < o[k] && o[k] <= 0
+		return nextIsJustBefore || (0 < o[k-1] && o[k-1] < pause) // or the previous one is just after the target
 	})
 	slices.Sort(out)
 	return slices.Compact(out)
@@ -223,7 +227,7 @@ func decideStop(all []stamp, target time.Time) (out Result) {
 	}
 	steady := slices.ContainsFunc(found, o.isSteady)
 	switch rest := slices.DeleteFunc(slices.Clone(found), o.isUndone); {
-	case len(found) == 1:
+	case len(found) == 1: // the time is not ambiguous
 	case steady && len(rest) == 1:
 		found, out.Stepped = rest, true
 	case !steady:
@@ -277,14 +281,19 @@ func withPostdated(all []stamp, found []int, target time.Time) []int {
 
 // isStillAhead reports whether the file times show that the clock went ahead at a boundary.
 func isStillAhead(all []stamp, k int) bool {
-	return k < len(all) && all[k].isPostdated() && (k == 0 || !all[k-1].isPostdated())
+	if k >= len(all) || !all[k].isPostdated() {
+		return false
+	}
+	return k == 0 || !all[k-1].isPostdated()
 }
 
 // withDistinctData drops each boundary that only rollbacks separate from the previous one.
 func withDistinctData(all []stamp, found []int) []int {
 	out := []int{found[0]}
 	for i, k := range found[1:] {
-		if slices.ContainsFunc(all[found[i]:k], func(s stamp) bool { return !s.Abort || s.afterHole }) || k < len(all) && all[k].afterHole {
+		mayHaveCommit := slices.ContainsFunc(all[found[i]:k], func(s stamp) bool { return !s.Abort || s.afterHole })
+		endsInHole := k < len(all) && all[k].afterHole
+		if mayHaveCommit || endsInHole {
 			out = append(out, k)
 		}
 	}

@@ -105,7 +105,9 @@ func (s *Search) readFile(i int) {
 func (s *Search) stamps() (all []stamp) {
 	hole, previous := false, -1
 	for _, i := range slices.Sorted(maps.Keys(s.read)) {
-		hole = hole || i != previous+1 || i > 0 && s.Files[i].Number != s.Files[i-1].Number+1
+		followsUnreadFile := i != previous+1
+		followsMissingFile := i > 0 && s.Files[i].Number != s.Files[i-1].Number+1
+		hole = hole || followsUnreadFile || followsMissingFile
 		for _, st := range s.read[i] {
 			st.afterHole, hole = hole, false
 			all = append(all, st)
@@ -143,7 +145,7 @@ func (s *Search) undecidedFiles(all []stamp) (out []int) {
 		}
 		// At the ends the target is usually near, so the distance grows from 1.
 		switch n, stride := len(unread), 1<<min(max(len(s.read)-4, 0), 30); {
-		case n == 0:
+		case n == 0: // the whole range is read
 		case k == 0:
 			out = append(out, unread[max(n-stride, n/2)])
 		case k == len(all):
@@ -164,7 +166,8 @@ func (s *Search) surroundingFiles(all []stamp) (out []int) {
 		out = append(out, before-1, after+1)
 		isConfirmed := o.isSteady(k) && !slices.ContainsFunc(s.read[after], stamp.isPostdated) &&
 			all[k].archived.Sub(all[k].Time) <= MaxPause
-		if isConfirmed || k == len(all) && o.advance(k) <= pause {
+		endsNearTarget := k == len(all) && o.advance(k) <= pause
+		if isConfirmed || endsNearTarget {
 			continue
 		}
 		out = append(out, 0, len(s.Files)-1)

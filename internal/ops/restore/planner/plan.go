@@ -30,21 +30,20 @@ func (p *Planner) Plan(ctx context.Context, t target.Target) (plan selection.Pla
 	if periods := p.misdated.Cached(); periods != nil {
 		s.MisdatedBy = periods.offsetAt(t.At)
 	}
-	e, offErr := p.Repository()
+	current, offErr := p.Repository() // fails only if backups are off
 	if offErr == nil {
-		plan, err = p.planWithPendingWAL(ctx, s, e, t)
+		plan, err = p.planWithPendingWAL(ctx, s, current, t)
 		if missing, ok := errors.AsType[selection.UnarchivedError](err); ok && p.archiveIfPresent(ctx, missing.File) {
-			plan, err = p.planWithPendingWAL(ctx, s, e, t)
+			plan, err = p.planWithPendingWAL(ctx, s, current, t)
 		}
-		// For a restore point the plan keeps newer backups as a last resort.
-		if err == nil && (s.PointTime.IsZero() || !s.PointTime.Before(plan.First().Stop)) {
+		if err == nil && !isNewerThanPoint(plan) {
 			return p.preferNewerBase(ctx, s, plan), nil
 		}
 	}
 	s.Closed = true
 	for _, e := range p.FormerRepositories() {
 		former, formerErr := s.Plan(ctx, e, t)
-		if formerErr == nil && (s.PointTime.IsZero() || !s.PointTime.Before(former.First().Stop)) {
+		if formerErr == nil && !isNewerThanPoint(former) {
 			return former, nil
 		}
 		if offErr != nil {
@@ -57,17 +56,27 @@ func (p *Planner) Plan(ctx context.Context, t target.Target) (plan selection.Pla
 	return plan, cmp.Or(err, offErr)
 }
 
+// isNewerThanPoint reports whether the plan's best backup ended after the restore point that is its target. The selector keeps such
+// backups as a last resort, but a former repository may have an older one.
+func isNewerThanPoint(plan selection.Plan) bool {
+	return !plan.PointTime.IsZero() && plan.PointTime.Before(plan.First().Stop)
+}
+
 // preferNewerBase returns the plan with the newest base backup. After a move to another site and back, the nodes' repositories
 // have older backups but no WAL of the time in between.
 func (p *Planner) preferNewerBase(ctx context.Context, s selection.Selector, plan selection.Plan) selection.Plan {
 	w, at := p.n.World(), cmp.Or(plan.To.At, s.PointTime)
-	if at.IsZero() || !cluster.HasSites(w.Members) || w.Backups == nil || at.After(w.Backups.Since) {
+	precedesCurrentRepository := !at.IsZero() && w.Backups != nil && !at.After(w.Backups.Since)
+	if !precedesCurrentRepository || !cluster.HasSites(w.Members) {
 		return plan
 	}
 	s.Closed = true
 	for _, e := range p.FormerRepositories() {
 		other, err := s.Plan(ctx, e, plan.To)
-		if err == nil && other.First().Stop.After(plan.First().Stop) && at.After(other.First().Stop) {
+		if err != nil {
+			continue
+		}
+		if ended := other.First().Stop; ended.After(plan.First().Stop) && ended.Before(at) {
 			other.HighestTimeline = max(other.HighestTimeline, plan.HighestTimeline)
 			plan = other
 		}

@@ -22,7 +22,8 @@ func ObserveOutage(ctx context.Context, n *node.Node, answersTasks func(cluster.
 		members := slices.DeleteFunc(slices.Clone(w.Members), func(m cluster.Member) bool { return m.Role != cluster.RoleData })
 		reports := n.Peers.FetchReports(ctx, members)
 		reports[n.Config.Name] = n.Report(ctx)
-		if !w.RestoreUnfinished() && isStillReading(reports) && time.Since(start) < firstReadTimeout && poll.Sleep(ctx, time.Second) {
+		mustWait := !w.RestoreUnfinished() && isStillReading(reports)
+		if mustWait && time.Since(start) < firstReadTimeout && poll.Sleep(ctx, time.Second) {
 			continue
 		}
 		for _, m := range members {
@@ -40,7 +41,10 @@ func isStillReading(reports map[string]api.Report) (isReading bool) {
 		if r.Gate.AdmitsWriters() {
 			return false
 		}
-		isReading = isReading || r.DataDir.State != "" && r.OutOfService == "" && r.Repository.State == ""
+		willDescribe := r.DataDir.State != "" && r.OutOfService == "" // version 0.5.0 describes neither its data nor its repository
+		if willDescribe && r.Repository.State == "" {
+			isReading = true
+		}
 	}
 	return isReading
 }

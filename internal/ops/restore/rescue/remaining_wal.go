@@ -25,11 +25,12 @@ import (
 
 // ownWAL reads the WAL in this node's data directory for the report.
 type ownWAL struct {
-	// continued was read when the WAL ended at end and the repository at archived.
+	// continued caches how far this WAL continues the repository. It holds while the WAL ends at end and the repository at archived.
 	end, archived, continued gate.Position
 }
 
-// addTo completes r. WAL that cannot be read stays unknown, so no rescue counts on it or gives it up unasked.
+// addTo adds to r where the WAL in dataDir ends, and how far it continues the repository.
+// WAL that cannot be read stays unknown, so no rescue counts on it or gives it up unasked.
 func (o *ownWAL) addTo(ctx context.Context, r *api.Repository, dataDir string) {
 	if info, err := patroni.InspectDataDir(dataDir); err != nil || !hasOwnWAL(info) {
 		return
@@ -42,7 +43,7 @@ func (o *ownWAL) addTo(ctx context.Context, r *api.Repository, dataDir string) {
 	if r.State != api.RepositoryRestorable {
 		return
 	}
-	if o.end != r.OwnWAL || o.archived != r.End() { // a backlog may have gigabytes
+	if o.end != r.OwnWAL || o.archived != r.End() { // read again only after a change: a backlog may have gigabytes
 		run, err := pgdata.FindWALAfter(ctx, dataDir, uint32(r.Timeline), r.LSN, last.Timeline)
 		*o = ownWAL{continued: endOf(run)}
 		if err == nil {
@@ -91,7 +92,8 @@ func (r Rescue) checkPremises(reach gate.Position, traces PrimaryTraces) error {
 func (r Rescue) ExtendPlan(ctx context.Context, plan selection.Plan, w engine.Workspace, dir string, now PrimaryTraces, overwrites bool,
 ) (selection.Plan, error) {
 	run, reach, err := FindRemainingWAL(ctx, plan, dir)
-	if err != nil && (overwrites || !reach.Reaches(r.Reach) || ctx.Err() != nil) {
+	unreadWALMatters := overwrites || !reach.Reaches(r.Reach) // it would be destroyed, or the operator was promised more
+	if err != nil && (unreadWALMatters || ctx.Err() != nil) {
 		return plan, fmt.Errorf("the remaining WAL in %s could not be read: repeat the command, or give --to a time: %w", dir, err)
 	}
 	if err := r.checkPremises(reach, now); err != nil {

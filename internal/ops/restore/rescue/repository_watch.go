@@ -66,8 +66,9 @@ func (w *repositoryWatch) Job() schedule.Job {
 }
 
 func (w *repositoryWatch) lacksPrimary() bool {
-	// Without a quorum, the last primary remains the gate's owner.
-	if world := w.n.World(); w.n.AdmitsWriters() && world.ViewFresh && world.View.Leader == w.n.Config.Name {
+	// Without a quorum, the last primary remains the gate's owner, so etcd must confirm it.
+	world := w.n.World()
+	if isLeaderInEtcd := world.ViewFresh && world.View.Leader == w.n.Config.Name; isLeaderInEtcd && w.n.AdmitsWriters() {
 		return false
 	}
 	for _, r := range w.n.Peers.RecentReports() {
@@ -92,7 +93,7 @@ func (w *repositoryWatch) read(ctx context.Context) error {
 	silent := &api.Repository{State: api.RepositoryUnreachable, Problem: "it has not answered yet"}
 	timer := time.AfterFunc(firstAnswerTimeout, func() { w.seen.CompareAndSwap(nil, silent) })
 	e, local, err := w.own(ctx)
-	seen := api.Repository{State: api.RepositoryEmpty}
+	seen := api.Repository{State: api.RepositoryEmpty} // if this node has no repository
 	switch {
 	case err != nil:
 		seen = api.Repository{State: api.RepositoryUnreachable, Problem: message.AsRefusal(err).Error()}
@@ -100,7 +101,7 @@ func (w *repositoryWatch) read(ctx context.Context) error {
 		seen = describeRepository(w.planner.NewSelector(ctx).Plan(ctx, e, target.Target{ArchiveEnd: true}))
 	}
 	seen.Local = local
-	timer.Stop() // a long WAL is awaited
+	timer.Stop() // the repository has answered; reading this node's WAL may take longer
 	w.wal.addTo(ctx, &seen, w.n.Config.Postgres.DataDir)
 	w.seen.Store(&seen)
 	return nil

@@ -35,9 +35,12 @@ type DataNode struct {
 // IsAbsent reports whether the node can take no part in a rescue.
 func (d DataNode) IsAbsent() bool { return !d.InService || d.Data == api.DataDirUnmounted }
 
-// MayHaveUsableData is also true for a node of version 0.5.0, which does not describe its data.
+// MayHaveUsableData reports whether the node could serve from its own data. It is also true for a node of version 0.5.0, which does
+// not describe its data.
 func (d DataNode) MayHaveUsableData() bool {
-	return !d.IsAbsent() && (d.Data == "" || d.Data == api.DataDirPresent && !d.CannotStart)
+	isUnknown := d.Data == ""
+	canStart := d.Data == api.DataDirPresent && !d.CannotStart
+	return !d.IsAbsent() && (isUnknown || canStart)
 }
 
 // dataEnd returns the end of the node's WAL, or zero if that is unknown or still moves.
@@ -57,7 +60,7 @@ type Rescue struct {
 	MayBeNewer []string `json:"may_be_newer,omitempty"`
 	// Reach is how far the repository of Node and its remaining WAL get.
 	Reach gate.Position `json:"reach,omitzero"`
-	// MustReach is the end of the newest usable data, if there is any. That holds until a primary leaves other Traces.
+	// MustReach is the end of the newest usable data, or zero if there is none. It is valid while etcd still has the same Traces.
 	MustReach gate.Position `json:"must_reach,omitzero"`
 	Traces    PrimaryTraces `json:"traces,omitzero"`
 

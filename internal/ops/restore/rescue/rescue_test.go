@@ -103,7 +103,7 @@ func TestDescribeRepository(t *testing.T) {
 			}
 			got := describeRepository(selection.Selector{}.Plan(t.Context(), e, target.Target{ArchiveEnd: true}))
 			reaches := got.LSN == (wantLast+1)*size && got.Until.Unix() == int64(wantLast) && got.Timeline == int(wantLast/2)
-			if wantLast == 0 && got.State != api.RepositoryEmpty || wantLast != 0 && !reaches {
+			if (wantLast == 0 && got.State != api.RepositoryEmpty) || (wantLast != 0 && !reaches) {
 				t.Errorf("files of %d bytes, without file %d: %+v", size, missing, got)
 			}
 		}

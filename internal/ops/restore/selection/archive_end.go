@@ -32,12 +32,13 @@ func (a *archive) candidatesBeforeGap(backups []pgbackrest.Backup, timeline uint
 	var reached wal.Segment
 	for _, b := range slices.Backward(backups) {
 		last := a.lastReached(b, timeline, size).File
-		if SegmentBefore(last, b.To) || len(out) > 0 && last != reached {
+		lacksOwnWAL := SegmentBefore(last, b.To)
+		endsElsewhere := len(out) > 0 && last != reached
+		if lacksOwnWAL || endsElsewhere {
 			continue
 		}
 		reached = last
-		end := last.Number(size) * size
-		out = append(out, Candidate{b, History{Timeline: last.Timeline}, end - min(end, size), a.Segments, a})
+		out = append(out, a.candidate(b, History{Timeline: last.Timeline}, last.Start(size), size))
 		if !b.IsSuspect() {
 			break
 		}

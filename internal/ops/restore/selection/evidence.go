@@ -33,7 +33,8 @@ func (c Candidate) SuspectWarning() string {
 // DamageWarning says what is known against the backup, and against the WAL that is replayed until a time. Zero means all WAL.
 func (c Candidate) DamageWarning(until time.Time) string {
 	period := c.LaterDamage
-	if period.Cause == "" || !until.IsZero() && until.Unix() <= period.Since {
+	endsBeforeDamage := !until.IsZero() && until.Unix() <= period.Since
+	if period.Cause == "" || endsBeforeDamage {
 		return c.SuspectWarning()
 	}
 	when := "at an unknown time"

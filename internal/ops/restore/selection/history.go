@@ -31,7 +31,7 @@ func decideHistories(a pgbackrest.Archive, eras []pgbackrest.TimelineSpan, forks
 	if at.IsZero() {
 		return []History{{Timeline: eras[len(eras)-1].Timeline}}
 	}
-	var previous, next Fork
+	var previous, next Fork // the restores before and after the time; zero if there is none
 	for _, t := range forks {
 		if !at.After(t.At) {
 			next = t
@@ -40,18 +40,21 @@ func decideHistories(a pgbackrest.Archive, eras []pgbackrest.TimelineSpan, forks
 		previous = t
 	}
 	eras = slices.DeleteFunc(slices.Clone(eras), func(e pgbackrest.TimelineSpan) bool {
-		return e.Timeline < previous.To || next.From != 0 && e.Timeline > next.From
+		endedEarlier := e.Timeline < previous.To
+		beganLater := next.From != 0 && e.Timeline > next.From
+		return endedEarlier || beganLater
 	})
 	var out []History
 	for len(eras) > 0 {
 		era := a.SpanAt(eras, at, size)
 		eras = eras[slices.Index(eras, era)+1:]
 		if len(eras) == 0 {
-			return append(out, History{era.Timeline, era.Timeline == next.From && next.At.Sub(era.End) < ArchiveDelay})
+			isArchivedUntilRestore := era.Timeline == next.From && next.At.Sub(era.End) < ArchiveDelay
+			return append(out, History{Timeline: era.Timeline, Abandoned: isArchivedUntilRestore})
 		}
 		fork, known := a.Forks[eras[0].Timeline]
-		if !known || fork.Targeted || fork.Parent != era.Timeline {
-			return append(out, History{era.Timeline, known})
+		if isFailover := known && !fork.Targeted && fork.Parent == era.Timeline; !isFailover {
+			return append(out, History{Timeline: era.Timeline, Abandoned: known})
 		}
 		// A failover that lost WAL. If the old primary has no commit after the time, the new one may have served by then.
 		out = append(out, History{Timeline: era.Timeline})
@@ -64,7 +67,8 @@ func describeAbandoned(a pgbackrest.Archive, eras []pgbackrest.TimelineSpan, siz
 	for _, next := range slices.Backward(eras[1:]) {
 		left := a.SpanAt(eras, next.Start.Add(-time.Second), size)
 		_, continued := a.PathTo(next.Timeline)[left.Timeline] // as after a failover
-		if left.Timeline != eras[len(eras)-1].Timeline && (a.Forks[next.Timeline].Targeted || !continued) {
+		lacksItsEnd := a.Forks[next.Timeline].Targeted || !continued
+		if lacksItsEnd && left.Timeline != eras[len(eras)-1].Timeline {
 			// File times have whole seconds, so the last commit may be up to a second later.
 			end := left.End.Add(time.Second - time.Microsecond)
 			return fmt.Sprintf("This state lacks the end of an earlier timeline, which was abandoned at %s: to restore that one, repeat with --to %q",

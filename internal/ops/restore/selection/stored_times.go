@@ -24,7 +24,7 @@ func (a *archive) redateBackups() {
 	for i, b := range a.backups {
 		archived, ok := a.Segments[b.To]
 		switch delay := archived.Sub(b.Stop); {
-		case !ok:
+		case !ok: // without its last WAL file, nothing contradicts its date
 		case delay.Abs() <= locate.MaxPause:
 			original = true
 		case delay < 0 || original:

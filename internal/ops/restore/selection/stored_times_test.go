@@ -83,7 +83,7 @@ func TestSelectionWithWrongClocks(t *testing.T) {
 		}
 		missing, isUnarchived := errors.AsType[UnarchivedError](err)
 		if isUnarchived != strings.Contains(tc.want, "has no WAL at") ||
-			tc.to == "lsn:1/0@1" && missing.File.String() != "000000010000000100000000" {
+			(tc.to == "lsn:1/0@1" && missing.File.String() != "000000010000000100000000") {
 			t.Errorf("%s: asks the primary to archive: %t, the file %s", tc.name, isUnarchived, missing.File)
 		}
 		got := strings.TrimSpace(listCandidates(plan.Candidates) + "| " + listCandidates(plan.rivals))

@@ -22,14 +22,15 @@ type WALFile struct {
 // A slow clock may have dated later files before that time.
 func (files WALFiles) Add(e Repository, repo int, a pgbackrest.Archive, timeline uint32, size uint64, since time.Time) {
 	path, first := a.PathTo(timeline), uint64(math.MaxUint64)
+	isOnPath := func(s wal.Segment) bool { return s.Number(size) < path[s.Timeline]/size } // before the history leaves its timeline
 	for segment, stored := range a.Segments {
-		if position := segment.Number(size); !stored.Before(since) && position < path[segment.Timeline]/size {
-			first = min(first, position)
+		if isOnPath(segment) && !stored.Before(since) {
+			first = min(first, segment.Number(size))
 		}
 	}
 	for segment := range a.Segments {
 		position := segment.Number(size)
-		if position >= first && position < path[segment.Timeline]/size && segment.Timeline > files[position].Timeline {
+		if position >= first && isOnPath(segment) && segment.Timeline > files[position].Timeline {
 			files[position] = WALFile{segment, repo, e}
 		}
 	}
@@ -43,7 +44,7 @@ func (a *archive) filesOn(timeline uint32, size uint64) WALFiles {
 
 // SegmentBefore compares WAL positions, ignoring timelines.
 func SegmentBefore(a, b wal.Segment) bool {
-	return a.Log < b.Log || a.Log == b.Log && a.File < b.File
+	return a.Log < b.Log || (a.Log == b.Log && a.File < b.File)
 }
 
 // LastWAL is the most recently archived segment.
@@ -55,7 +56,7 @@ type LastWAL struct {
 // NewestWAL returns the file that was archived last. Among files of the same second, that is the one with the highest position.
 func NewestWAL(a pgbackrest.Archive) (last LastWAL) {
 	for file, at := range a.Segments {
-		if at.After(last.At) || at.Equal(last.At) && SegmentBefore(last.File, file) {
+		if at.After(last.At) || (at.Equal(last.At) && SegmentBefore(last.File, file)) {
 			last = LastWAL{file, at}
 		}
 	}

@@ -20,32 +20,36 @@ type Survey struct {
 	Statuses  map[string]node.Result[Status]
 }
 
-// decideHost chooses the node for a side instance. It prefers a replica, where the copy does not affect clients, to the primary.
-// A cluster has at most one side instance, and a request for the same target reuses it.
-func decideHost(c Survey) (name string, existing *api.Beside, err error) {
-	for _, name := range c.DataNodes {
-		b := c.Statuses[name].Value.Beside
-		switch {
-		case b == nil:
-		case b.To == c.To.String() && !c.To.IsLatest(): // "latest" has moved on since
-			return name, b, nil
-		default:
-			return "", nil, errSideExists(*b)
+// ReplicasFirst returns the data nodes in the order of preference: on a replica, a copy does not affect clients.
+func (s Survey) ReplicasFirst() []string {
+	names := slices.DeleteFunc(slices.Clone(s.DataNodes), func(name string) bool { return name == s.Leader })
+	if slices.Contains(s.DataNodes, s.Leader) {
+		names = append(names, s.Leader)
+	}
+	return names
+}
+
+// decideHost chooses the node for a side instance. A cluster has at most one, and a request for the same target reuses it.
+func decideHost(s Survey) (name string, existing *api.Beside, err error) {
+	for _, name := range s.DataNodes {
+		b := s.Statuses[name].Value.Beside
+		if b == nil {
+			continue
 		}
+		// An instance of the latest state is outdated by now.
+		if isReusable := b.To == s.To.String() && !s.To.IsLatest(); isReusable {
+			return name, b, nil
+		}
+		return "", nil, errSideExists(*b)
 	}
 	var firstErr error
-	for _, primary := range []bool{false, true} {
-		for _, name := range c.DataNodes {
-			if (name == c.Leader) != primary {
-				continue
-			}
-			a := c.Statuses[name]
-			if a.Err == nil {
-				return name, nil, nil
-			}
-			if firstErr == nil {
-				firstErr = message.NodeError(name, a.Err)
-			}
+	for _, name := range s.ReplicasFirst() {
+		err := s.Statuses[name].Err
+		if err == nil {
+			return name, nil, nil
+		}
+		if firstErr == nil {
+			firstErr = message.NodeError(name, err)
 		}
 	}
 	return "", nil, firstErr
@@ -70,7 +74,8 @@ func ChooseHost(ctx context.Context, n *node.Node, req api.BesideRequest) (Host,
 		c.Leader = o.Leader // a side instance needs no leader
 	}
 	c.Statuses = InspectTask.RunOnAll(ctx, n, InspectRequest{new(t)})
-	c.DataNodes = slices.DeleteFunc(c.DataNodes, func(name string) bool { // an instance may predate a site move
+	// A node in a remote site gets no new instance, but may have one from before a site move.
+	c.DataNodes = slices.DeleteFunc(c.DataNodes, func(name string) bool {
 		return n.World().IsPassive(name) && c.Statuses[name].Value.Beside == nil
 	})
 	name, existing, err := decideHost(c)

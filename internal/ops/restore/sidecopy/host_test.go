@@ -43,8 +43,8 @@ func TestDecideHost(t *testing.T) {
 	} {
 		name, existing, err := decideHost(Survey{To: tc.to, Leader: tc.leader, DataNodes: []string{"n1", "n2"},
 			Statuses: map[string]node.Result[Status]{"n1": tc.n1, "n2": tc.n2}})
-		if tc.err != "" && (err == nil || !strings.Contains(err.Error(), tc.err)) || tc.err == "" && err != nil ||
-			name != tc.want || (existing != nil) != tc.existing {
+		hasWrongError := (err == nil) != (tc.err == "") || (err != nil && !strings.Contains(err.Error(), tc.err))
+		if hasWrongError || name != tc.want || (existing != nil) != tc.existing {
 			t.Errorf("%s: %q, %v, %v", tc.name, name, existing, err)
 		}
 	}

@@ -96,7 +96,7 @@ func (k *Keeper) inspectSide(ctx context.Context, req InspectRequest) (Status, e
 	return l, err
 }
 
-// planScratch plans a recovery into a scratch server and checks the free space.
+// planScratch plans a recovery into a temporary server and checks the free space.
 func (k *Keeper) planScratch(ctx context.Context, t target.Target) (selection.Plan, error) {
 	plan, err := k.planner.Plan(ctx, t)
 	if err != nil {

@@ -83,9 +83,6 @@ func ParseRequest(n *node.Node, text string, asked time.Time) (Target, error) {
 // Parse parses an operator's target. It refuses ambiguous times, including a time without a zone, because the operator's
 // zone may differ from the host's.
 func Parse(text string, now time.Time, local *time.Location) (Target, error) {
-	refuse := func(format string, args ...any) (Target, error) {
-		return Target{}, cluster.Errorf(cluster.CodeBadRequest, format, args...)
-	}
 	text = strings.TrimSpace(text)
 	if strings.EqualFold(text, LatestKeyword) {
 		return Latest(), nil
@@ -108,13 +105,22 @@ func Parse(text string, now time.Time, local *time.Location) (Target, error) {
 		}
 		return Target{At: now.Add(-time.Duration(n) * unit).UTC()}, nil
 	}
+	return parseTime(text, now, local)
+}
+
+// parseTime parses a time of day with a zone and an optional day. It refuses a time after now.
+func parseTime(text string, now time.Time, local *time.Location) (Target, error) {
+	var dayText, clockText, zoneText string
 	m := timeRE.FindStringSubmatch(text)
+	if m != nil {
+		dayText, clockText, zoneText = m[1], m[2], m[3]
+	}
 	switch {
 	case dateRE.MatchString(text):
 		return refuse("%s has no time of day: use a form such as \"%s 14:02:59+00\"", text, text)
-	case m == nil, strings.EqualFold(m[3], "am"), strings.EqualFold(m[3], "pm"):
+	case m == nil, strings.EqualFold(zoneText, "am"), strings.EqualFold(zoneText, "pm"):
 		return refuse("%q is not a time: use a form such as \"%s\", 14:02+01, \"10 min ago\", latest or point:NAME", text, message.Time(now))
-	case m[3] == "":
+	case zoneText == "":
 		offset := now.In(local).Format("-07:00")
 		if offset == "+00:00" {
 			return refuse("%s is ambiguous: add a zone, such as \"%s+00\" for UTC, this host's time zone", text, text)
@@ -122,11 +128,11 @@ func Parse(text string, now time.Time, local *time.Location) (Target, error) {
 		return refuse("%s is ambiguous: add a zone, such as \"%s%s\" for this host's time zone, or \"%s+00\" for UTC",
 			text, text, strings.TrimSuffix(offset, ":00"), text)
 	}
-	tz, err := parseZone(m[3], local)
+	tz, err := parseZone(zoneText, local)
 	if err != nil {
 		return Target{}, err
 	}
-	day, clock := strings.ToLower(m[1]), strings.Replace(m[2], ",", ".", 1)
+	day, clock := strings.ToLower(dayText), strings.Replace(clockText, ",", ".", 1)
 	if !dateRE.MatchString(day) {
 		d := now.In(tz.loc)
 		if day == "yesterday" {
@@ -151,12 +157,16 @@ func Parse(text string, now time.Time, local *time.Location) (Target, error) {
 		return refuse("%s occurred twice on that day in %s: write %s or %s",
 			clock, tz.loc, all[0].Format("15:04:05-07"), all[1].Format("15:04:05-07"))
 	case all[0].After(now):
-		if m[1] == "" {
+		if dayText == "" {
 			return refuse("%s is in the future: it is %s. For another day add its date", text, message.Time(now))
 		}
 		return refuse("%s is in the future: it is %s by this host's clock", text, message.Time(now))
 	}
 	return Target{At: all[0].UTC()}, nil
+}
+
+func refuse(format string, args ...any) (Target, error) {
+	return Target{}, cluster.Errorf(cluster.CodeBadRequest, format, args...)
 }
 
 // zone is a parsed time zone.
@@ -199,7 +209,8 @@ func (z zone) instants(wall time.Time) (out []time.Time) {
 		_, offset := wall.Add(near).In(z.loc).Zone()
 		at := wall.Add(-time.Duration(offset) * time.Second).In(z.loc)
 		name, actualOffset := at.Zone()
-		if actualOffset == offset && (z.abbrev == "" || name == z.abbrev) && !slices.ContainsFunc(out, at.Equal) {
+		matchesAbbrev := z.abbrev == "" || name == z.abbrev
+		if actualOffset == offset && matchesAbbrev && !slices.ContainsFunc(out, at.Equal) {
 			out = append(out, at)
 		}
 	}

@@ -88,7 +88,8 @@ func TestParseTarget(t *testing.T) {
 func TestRelativeTargetUsesRequestTime(t *testing.T) {
 	requested := time.Now().Add(-time.Hour)
 	to, err := Parse("10 min ago", RequestTime(requested), time.UTC)
-	if err != nil || !to.At.Equal(requested.Add(-10*time.Minute).Truncate(time.Second)) && !to.At.Equal(requested.Add(-10*time.Minute)) {
+	want := requested.Add(-10 * time.Minute)
+	if err != nil || (!to.At.Equal(want.Truncate(time.Second)) && !to.At.Equal(want)) {
 		t.Errorf("%v, %v", to, err)
 	}
 	if now := RequestTime(time.Time{}); time.Since(now) > time.Minute {

@@ -26,7 +26,7 @@ func NewDisk(n *node.Node, postgres ops.LocalPostgres, jobs *Jobs) *Disk {
 	return &Disk{n: n, postgres: postgres, jobs: jobs}
 }
 
-// Workspace names.
+// BesideName and CheckName name the workspaces of the side instance and of the restore check.
 const (
 	BesideName = "beside"
 	CheckName  = "check"
@@ -71,10 +71,11 @@ func (d *Disk) CheckCopyBytes() uint64 {
 	return uint64(size)
 }
 
-// HasDatabase reports whether this node's data directory holds more than remains. When in doubt it returns true.
+// HasDatabase reports whether this node's data directory holds a complete database. When in doubt it returns true.
 func (d *Disk) HasDatabase() bool {
 	info, err := patroni.InspectDataDir(d.n.Config.Postgres.DataDir)
-	return err != nil || info.State == patroni.DataDirValid && info.Lacks == ""
+	isComplete := info.State == patroni.DataDirValid && info.Lacks == ""
+	return err != nil || isComplete
 }
 
 // MakeDataDir gives a node without data an empty data directory. On a new disk, PostgreSQL's user cannot create one.
