@@ -138,8 +138,8 @@ func (ch *Checker) primaryTime(ctx context.Context) (now time.Time) {
 	return now
 }
 
-// recordFailedCheck suspects the backups of the same node since the last successful check. An earlier one is not at fault: the damage
-// has then come with the WAL.
+// recordFailedCheck marks as suspect the backups that the damaged backup's node has made since the last successful check.
+// A backup from before that check is not at fault: in that case the damage has come with the WAL.
 func (ch *Checker) recordFailedCheck(ctx context.Context, from selection.Candidate) {
 	var passed time.Time
 	if status := ch.n.World().Backups; status != nil {

@@ -9,13 +9,16 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// Hooks receive the copied fraction, and then the name of each replayed WAL file.
+// Hooks let the caller follow a recovery. Each may be nil, except retrying in a recovery with retries.
 type Hooks struct {
-	Copied   pgbackrest.Progress
-	Replayed func(file string)
-	retrying func(reason string) // needed only by a recovery with retries
-	// Copying is called before each backup is copied; it may be nil.
+	// Copying is called before each backup is copied. An error ends that attempt.
 	Copying func(context.Context, Workspace, selection.Candidate) error
+	// Copied receives the copied fraction of the backup.
+	Copied pgbackrest.Progress
+	// Replayed receives the name of each replayed WAL file.
+	Replayed func(file string)
+	// retrying receives the reason why the replay is started again.
+	retrying func(reason string)
 }
 
 // ReplayedText precedes the name of a WAL file in a progress line.

@@ -138,15 +138,7 @@ func (f *formerDataCleaner) formerDataJob() schedule.Job {
 
 // expireFormerData deletes the oldest former data if [decideFormerExpiry] says so, first by the cached state and then by etcd's.
 func (f *formerDataCleaner) expireFormerData(ctx context.Context, watch *formerDataWatch) error {
-	parent := filepath.Dir(filepath.Clean(f.n.Config.Postgres.DataDir))
-	// Temporary files of queries and scratch copies count as free space, so that they do not cause the loss of the undo.
-	scratch := f.n.ScratchOn(parent)
-	space := diskuse.MeasureLasting(parent, f.n.Config.Postgres.DataDir)
-	for _, c := range scratch {
-		if c.Reads {
-			space.Free += uint64(c.Bytes)
-		}
-	}
+	space := f.measureSpace()
 	due := func(state restoreState) (name, reason string) {
 		live, err := patroni.InspectDataDir(f.n.Config.Postgres.DataDir)
 		all := state.formerDataOn(f.n.Config.Name)
@@ -173,7 +165,31 @@ func (f *formerDataCleaner) expireFormerData(ctx context.Context, watch *formerD
 	if name == "" {
 		return nil
 	}
-	dir := filepath.Join(parent, filepath.Base(name))
+	return f.remove(ctx, name, reason, state, rev)
+}
+
+// measureSpace measures the disk of the former data. Temporary files of queries and restored copies count as free space, so that
+// they do not cause the loss of the undo.
+func (f *formerDataCleaner) measureSpace() diskuse.Space {
+	scratch := f.n.ScratchOn(f.parentDir())
+	space := diskuse.MeasureLasting(f.parentDir(), f.n.Config.Postgres.DataDir)
+	for _, claim := range scratch {
+		if isRestoredCopy := claim.Reads; isRestoredCopy {
+			space.Free += uint64(claim.Bytes)
+		}
+	}
+	return space
+}
+
+// parentDir holds the live data directory and all former ones.
+func (f *formerDataCleaner) parentDir() string {
+	return filepath.Dir(filepath.Clean(f.n.Config.Postgres.DataDir))
+}
+
+// remove deletes the former data of a name, and records that in state, which has the etcd revision rev.
+// It keeps the data while the primary's data is damaged.
+func (f *formerDataCleaner) remove(ctx context.Context, name, reason string, state restoreState, rev int64) error {
+	dir := filepath.Join(f.parentDir(), filepath.Base(name))
 	primary := cmp.Or(f.n.World().View.Leader, f.n.Config.Name)
 	facts := datasafety.Facts{Occasion: datasafety.Cleanup, Node: dir, Primary: primary, PrimaryData: f.n.World().Data[primary]}
 	if err := datasafety.Decide(facts).Refusal(); err != nil {

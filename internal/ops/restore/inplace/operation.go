@@ -93,7 +93,8 @@ func (op operation) recoveryAdvice(remove string) string {
 // rewinds reports whether the result can lack commits of the present data.
 func (op operation) rewinds() bool { return op.Undo || !op.Target.IsLatest() }
 
-// declare tells the runner what an in-place restore needs, and which command continues it: "10 min ago" would mean another time.
+// declare tells the runner which nodes the operation needs, and which command continues it. That command has an absolute time,
+// because "10 min ago" would later mean another one.
 func (op operation) declare(n *node.Node, run *ops.Run) {
 	run.NeedsNodes(slices.DeleteFunc(n.DataNodes(), func(name string) bool { return !op.needs(name) })...)
 	run.ContinueWith(string(inPlaceCommand(api.RestoreRequest{To: op.To, Undo: op.Undo, Discard: op.Discard})))

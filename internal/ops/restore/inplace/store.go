@@ -2,7 +2,6 @@ package inplace
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -59,7 +58,7 @@ func (s *Store) Load(ctx context.Context, store *cluster.Reader, w *node.World) 
 		return err
 	}
 	w.Restoring, w.RestoredAt, w.Undo = state.status(), time.Time{}, state.undoStatus()
-	if u := w.Undo; u != nil && !slices.ContainsFunc(w.Members, func(member cluster.Member) bool { return member.Name == u.Node }) {
+	if u := w.Undo; u != nil && !node.HasMember(w.Members, u.Node) {
 		w.Undo = nil // the former data left with its node
 	}
 	if n := len(state.Forks); n > 0 {
@@ -126,6 +125,7 @@ func (state restoreState) status() *api.Restoring {
 	if state.Current == nil {
 		return nil
 	}
-	return &api.Restoring{What: state.Current.String(), Since: state.Current.Since, Node: state.Current.Node,
-		Serves: state.Current.Phase == phaseStopReplicas || state.Current.Phase == phaseFollow, GoOn: state.Current.resumeCommand()}
+	op := state.Current
+	servesClients := op.Phase == phaseStopReplicas || op.Phase == phaseFollow
+	return &api.Restoring{What: op.String(), Since: op.Since, Node: op.Node, Serves: servesClients, GoOn: op.resumeCommand()}
 }

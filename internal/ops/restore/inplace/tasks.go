@@ -24,7 +24,7 @@ var (
 	TimelineArchivedTask = node.Task[node.None, TimelineStatus]{Name: "timeline-stored", StallLimit: engine.StallLimit, Urgent: true}
 )
 
-// PreflightRequest describes the replacement for a node's data.
+// PreflightRequest describes the replacement for a node's data: a target in the repository, or data that was moved aside.
 type PreflightRequest struct {
 	To *target.Target `json:"to,omitempty"`
 	// Aside names former data to resume, or is "" for a restore from the repository.
@@ -37,6 +37,7 @@ type PreflightRequest struct {
 
 // PreflightResult is the response of [PreflightTask].
 type PreflightResult struct {
+	// BackupEnd and Size describe the backup that the node would restore, and Free is the space on its data disk.
 	BackupEnd time.Time `json:"ended,omitzero"`
 	Size      int64     `json:"size,omitempty"`
 	Free      int64     `json:"free,omitempty"`
@@ -57,7 +58,7 @@ type HaltResult struct {
 	At          time.Time `json:"at"`
 	Timeline    uint32    `json:"timeline"`
 	SegmentSize uint64    `json:"segment,omitempty"`
-	Clean       bool      `json:"clean,omitempty"`
+	Clean       bool      `json:"clean,omitempty"` // it has shut down cleanly
 }
 
 // TimelineStatus reports whether the primary's timeline is in the repository.

@@ -95,6 +95,7 @@ func restoreDatabase(ctx context.Context, n *node.Node, r *ops.Run, req api.Recr
 	return req, nil
 }
 
+// loadDatabase serves [databaseTask].
 func (l *Loader) loadDatabase(ctx context.Context, req api.RecreateRequest) ([]string, error) {
 	ctx, release, err := l.jobs.Begin(ctx, "the restore of a database")
 	if err != nil {

@@ -86,6 +86,7 @@ func restoreTable(ctx context.Context, n *node.Node, run *ops.Run, req api.Table
 	return out, err
 }
 
+// loadTable serves [tableTask]. If the request names no database, the table is looked for in all of them.
 func (l *Loader) loadTable(ctx context.Context, req tableLoad) (result tablerestore.Result, err error) {
 	ctx, release, err := l.jobs.Begin(ctx, "the restore of a table")
 	if err != nil {

@@ -68,7 +68,7 @@ func (w *repositoryWatch) Job() schedule.Job {
 func (w *repositoryWatch) lacksPrimary() bool {
 	// Without a quorum, the last primary remains the gate's owner, so etcd must confirm it.
 	world := w.n.World()
-	if isLeaderInEtcd := world.ViewFresh && world.View.Leader == w.n.Config.Name; isLeaderInEtcd && w.n.AdmitsWriters() {
+	if isLeaderInEtcd := world.ViewFresh && w.n.HoldsLeaderKey(world.View); isLeaderInEtcd && w.n.AdmitsWriters() {
 		return false
 	}
 	for _, r := range w.n.Peers.RecentReports() {

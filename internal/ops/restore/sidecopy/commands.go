@@ -16,7 +16,8 @@ func besideArguments(req api.BesideRequest) (api.BesideRequest, ops.CommandLine)
 	return req, " --beside"
 }
 
-// Implement is [ops.Implement] for such a restore. The command that continues it has an absolute time.
+// Implement is [ops.Implement] for a restore that uses a side instance. If it is interrupted, the command that it offers has an
+// absolute time, because "10 min ago" would then mean another one.
 func Implement[In, Out any](op api.Op[In, Out], needs ops.Needs, arguments Arguments[In],
 	plan func(context.Context, *node.Node, In) (api.Plan, error), restore func(context.Context, *node.Node, *ops.Run, In) (Out, error),
 ) ops.Spec {

@@ -81,6 +81,7 @@ func (k *Keeper) At(to string) (*Instance, error) {
 	return k.side, nil
 }
 
+// inspectSide serves [InspectTask].
 func (k *Keeper) inspectSide(ctx context.Context, req InspectRequest) (Status, error) {
 	l := Status{Beside: k.sideInfo(), Busy: k.jobs.Blocking()}
 	if req.To == nil {
@@ -105,6 +106,7 @@ func (k *Keeper) planScratch(ctx context.Context, t target.Target) (selection.Pl
 	return plan, k.disk.AdmitScratch(plan.First().Size, diskuse.Roomy)
 }
 
+// startSide serves [StartTask].
 func (k *Keeper) startSide(ctx context.Context, t target.Target) (_ api.Beside, err error) {
 	ctx, release, err := k.jobs.Begin(ctx, "the restore of a copy as of "+t.String())
 	if err != nil {
@@ -141,8 +143,8 @@ func (k *Keeper) startSide(ctx context.Context, t target.Target) (_ api.Beside, 
 
 func sideName(to string) string { return "the restored copy as of " + to }
 
-// holdSide deletes the side instance if its claim is given up. Until then the claim keeps the backup for the restore that may follow.
-// The deletion is no job, because another job may run for hours.
+// holdSide deletes the side instance if its claim is given up. Until then the claim keeps the backup, because the operator may next
+// restore the cluster to the same target. The deletion does not wait for [worker.Jobs], where another job may run for hours.
 func (k *Keeper) holdSide(s *Instance) {
 	ctx := k.jobs.DaemonContext()
 	<-s.Claim.Bind(ctx).Done()
