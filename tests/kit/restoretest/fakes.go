@@ -19,7 +19,7 @@ import (
 	"pgha/tests/kit/testetcd"
 )
 
-// FakePostgres reports each stop on the channel stopped.
+// FakePostgres reports each stop on the channel Stopped.
 type FakePostgres struct {
 	ops.LocalPostgres
 	Running atomic.Bool
@@ -54,16 +54,16 @@ type ListOnlyRepository struct {
 }
 
 // Info lists one repository with all backups.
-func (e ListOnlyRepository) Info(context.Context) (pgbackrest.Info, error) {
-	return pgbackrest.Info{Repos: []pgbackrest.RepoInfo{{Number: 1}}, Backups: e.Backups}, nil
+func (r ListOnlyRepository) Info(context.Context) (pgbackrest.Info, error) {
+	return pgbackrest.Info{Repos: []pgbackrest.RepoInfo{{Number: 1}}, Backups: r.Backups}, nil
 }
 
 // Archive returns the listing of that name.
-func (e ListOnlyRepository) Archive(ctx context.Context, _ int, archive string) (pgbackrest.Archive, error) {
-	if e.OnList != nil {
-		e.OnList(ctx)
+func (r ListOnlyRepository) Archive(ctx context.Context, _ int, archive string) (pgbackrest.Archive, error) {
+	if r.OnList != nil {
+		r.OnList(ctx)
 	}
-	return e.Archives[archive], nil
+	return r.Archives[archive], nil
 }
 
 // WithEtcd gives a node an etcd of its own.

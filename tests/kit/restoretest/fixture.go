@@ -81,14 +81,14 @@ func StartWith(t *testing.T, env []string, moreSettings string) *Fixture {
 	t.Helper()
 	versions, err := host.PostgresBinDirs()
 	must.Succeed(t, err)
-	uid, gid, groups, err := host.LookupUser("postgres")
+	user, err := host.Credential("postgres")
 	must.Succeed(t, err)
 	// Not t.TempDir: the PostgreSQL user needs access, and socket paths must be short.
 	dir, err := os.MkdirTemp("", "pgharestore")
 	must.Succeed(t, err)
-	must.Succeed(t, os.Chown(dir, int(uid), int(gid)))
+	must.Succeed(t, os.Chown(dir, int(user.Uid), int(user.Gid)))
 	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
-	s := &Fixture{Dir: dir, Bin: versions[0].BinDir, User: &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}}
+	s := &Fixture{Dir: dir, Bin: versions[0].BinDir, User: &user}
 
 	data, socket := s.Mkdir(t, "live"), s.Mkdir(t, "socket")
 	text, err := pgbackrest.Config{
@@ -107,7 +107,7 @@ func StartWith(t *testing.T, env []string, moreSettings string) *Fixture {
 		socket, pgbackrest.PushCommand(conf))
 	settings += "autovacuum = off\n" // the tests count transactions
 	must.Succeed(t, os.WriteFile(filepath.Join(data, "postgresql.auto.conf"), []byte(settings+moreSettings), 0o600))
-	must.Succeed(t, os.Chown(filepath.Join(data, "postgresql.auto.conf"), int(uid), int(gid)))
+	must.Succeed(t, os.Chown(filepath.Join(data, "postgresql.auto.conf"), int(user.Uid), int(user.Gid)))
 	s.env = env
 	s.Run(t, "pg_ctl", "start", "-D", data, "-s", "-w", "-t", "120", "-l", filepath.Join(dir, "live.log"))
 	s.env = nil
