@@ -37,11 +37,13 @@ type guard struct {
 
 // guards has an entry for each addition that the released version rejects. The test prints the key.
 var guards = map[string]guard{
-	"operation restore .allow_data_loss": {"main.restoreCommand", "allowLossFlag"},
-	"route GET /v1/replay":               {"assets/launcher/pgha_replay.py", "NOT_FOUND"},
-	"task find-database-copies":          {"integrity.continueOn", "isOlderVersion"},
-	"task find-unreadable-files":         {"rolling.decideVerifiable", "Version"},
-	"task list-timelines":                {"integrity.findFork", "isOlderVersion"},
+	"operation restore .allow_data_loss":    {"main.restoreCommand", "allowLossFlag"},
+	"route GET /v1/replay":                  {"assets/launcher/pgha_replay.py", "NOT_FOUND"},
+	"task find-database-copies":             {"integrity.continueOn", "isOlderVersion"},
+	"task find-unreadable-files":            {"rolling.decideVerifiable", "Version"},
+	"task notify-exchange .*.open.involved": {"notify.exchange", "RequireOneVersion"},
+	"task notify-exchange .*.open.reason":   {"notify.exchange", "RequireOneVersion"},
+	"task list-timelines":                   {"integrity.findFork", "isOlderVersion"},
 }
 
 func TestReleaseAcceptsRequests(t *testing.T) {
