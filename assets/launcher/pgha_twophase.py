@@ -31,6 +31,14 @@ class UnknownCheckpoint(Exception):
     """The checkpoint at which recovery starts cannot be read."""
 
 
+class FetchFailed(UnknownCheckpoint):
+    """restore_command did not deliver the segment with the checkpoint."""
+
+    def __init__(self, segment: str, cause: Exception) -> None:
+        super().__init__('cannot fetch the WAL segment %s: %s' % (segment, cause))
+        self.segment = segment
+
+
 def decide_replayed(names: list[str], epoch: int, next_xid: int) -> list[str]:
     """Returns the state files whose transactions began after a checkpoint, and so are in its WAL. Older ones may be the only copy."""
     return [name for name in names if STATE_FILE.fullmatch(name) and int(name, 16) >= epoch << 32 | next_xid]
@@ -71,7 +79,7 @@ class StoppedServer:
         try:
             self.run('/bin/sh', '-c', re.sub('%[fpr%]', lambda found: values[found[0]], command))
         except UnknownCheckpoint as e:
-            raise UnknownCheckpoint('cannot fetch the WAL segment %s: %s' % (name, e)) from e
+            raise FetchFailed(name, e) from e
 
     def describe_record(self, timeline: int, lsn: int, segment_size: int) -> str:
         # pg_waldump takes the segment size from any file of its directory, and fails on a preallocated one.
@@ -120,12 +128,12 @@ class StoppedServer:
             os.close(descriptor)
 
 
-def prepare_recovery(bin_dir: str, data_dir: str) -> Optional[str]:
+def prepare_recovery(bin_dir: str, data_dir: str) -> Optional[Exception]:
     """Returns the reason if PostgreSQL must not start."""
     try:
         StoppedServer(bin_dir, data_dir).delete_replayed_state()
     except (OSError, UnknownCheckpoint) as e:
-        return str(e)
+        return e
     return None
 
 
@@ -154,4 +162,7 @@ def install() -> None:
 
 
 if __name__ == '__main__':
-    sys.exit(prepare_recovery(*sys.argv[1:]))
+    failure = prepare_recovery(*sys.argv[1:])
+    if isinstance(failure, FetchFailed):
+        print(failure.segment)  # the restore may then choose a backup that does not need it
+    sys.exit(str(failure) if failure else 0)

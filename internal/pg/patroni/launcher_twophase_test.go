@@ -78,3 +78,21 @@ func TestTwoPhaseScriptRunsOnItsOwn(t *testing.T) {
 		t.Errorf("pg_twophase has %v, want only %s: %v", left, older, err)
 	}
 }
+
+func TestTwoPhaseScriptNamesUnfetchedSegment(t *testing.T) {
+	s := pgserver.Start(t)
+	backup := filepath.Join(s.Dir, "backup")
+	s.Run(t, "pg_basebackup", "--no-sync", "--checkpoint=fast", "--wal-method=none", "-D", backup)
+	must.Succeed(t, os.WriteFile(filepath.Join(backup, "pg_twophase", "000000000FFFFFFF"), nil, 0o600))
+	must.Succeed(t, os.WriteFile(filepath.Join(backup, "postgresql.auto.conf"), []byte("restore_command = 'exit 1'\n"), 0o600))
+	label, err := os.ReadFile(filepath.Join(backup, "backup_label"))
+	must.Succeed(t, err)
+	python, args, err := Interpreter("/usr/bin/patroni")
+	must.Succeed(t, err)
+	cmd := s.Command(t.Context(), python, append(args, "-I", "-", s.BinDir, backup)...)
+	cmd.Stdin = bytes.NewReader(TwoPhaseScript())
+	out, err := cmd.Output()
+	if err == nil || !bytes.Contains(label, []byte("(file "+strings.TrimSpace(string(out))+")")) {
+		t.Errorf("the script printed %q (%v), want a failure with the first segment of this backup:\n%s", out, err, label)
+	}
+}

@@ -7,6 +7,7 @@ var twoPhaseModules = []string{"pgha_durable", "pgha_wal"}
 
 // TwoPhaseScript returns the Python program that must run before PostgreSQL 17 or later recovers a data directory with prepared
 // transactions. Its arguments are PostgreSQL's directory of programs and the data directory. The launcher runs it for Patroni.
+// If it fails because a WAL segment cannot be fetched, its standard output is the name of that segment.
 //
 // A restore passes the program on standard input, also on a host without the launcher's files. So the program includes its modules.
 func TwoPhaseScript() []byte {

@@ -7,16 +7,15 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"regexp"
+	"strings"
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/run"
+	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgtool"
 )
-
-var checkpointFetchFailedRE = regexp.MustCompile(`cannot fetch the WAL segment ([0-9A-F]{24})`)
 
 // protectPreparedTransactions deletes the state files that would make PostgreSQL 17 and later skip a prepared transaction.
 // It must precede every start: an interrupted restartpoint leaves such files too.
@@ -40,10 +39,10 @@ func (w Workspace) protectPreparedTransactions(ctx context.Context) error {
 	if err == nil {
 		return nil
 	}
-	if found := checkpointFetchFailedRE.FindStringSubmatch(out.Stderr); found != nil {
+	if segment := strings.TrimSpace(out.Stdout); wal.IsSegmentName(segment) {
 		reason := run.Excerpt(out.Stderr)
 		refusal := cluster.Errorf(cluster.CodeUnavailable, "%s. Repeat the command when the file is available", reason)
-		return walFetchError{refusal, reason, found[1]}
+		return walFetchError{refusal, reason, segment}
 	}
 	return fmt.Errorf("prepare the recovery of prepared transactions: %w", err)
 }
