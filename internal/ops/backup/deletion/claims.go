@@ -59,7 +59,8 @@ func (del *Deleter) listReaders(ctx context.Context) (out []reader) {
 // presumeClaims returns the likely claims of a node that did not list them.
 func (del *Deleter) presumeClaims(ctx context.Context, name string, err error) []api.Claim {
 	if refusal, ok := errors.AsType[*cluster.Error](err); ok && refusal.Code == cluster.CodeBadRequest {
-		return del.olderClaims(ctx, del.n, name) // its version of pgha does not know claims
+		// The request has no arguments that could be wrong, so the node's version of pgha does not know claims.
+		return del.olderClaims(ctx, del.n, name)
 	}
 	v, _ := del.settings.Get()
 	return decidePresumed(name, del.n.Peers.LastReport(name).Claims, del.repos.NodeState(name).SilentFor, v.UsesLocalRepos())

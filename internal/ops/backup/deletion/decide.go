@@ -18,7 +18,7 @@ const (
 	spikeDuration = 10 * time.Minute
 	// minBacklogPercent is the least unarchived WAL, as a share of the disk, that is worth discarding.
 	minBacklogPercent = 5
-	// minGainDivisor defines the least gain that is worth a backup, as a fraction of the disk's reserve.
+	// minGainDivisor spares backups whose deletion would hardly relieve a disk: it must free the disk's reserve divided by this.
 	minGainDivisor = 4
 )
 
@@ -265,8 +265,8 @@ func countGoodFulls(backups []pgbackrest.Backup) (count int) {
 	return count
 }
 
-// decideSuspects returns the backups as retention must see them: a suspect one counts as damaged. If no full backup is left, the one that
-// a restore would try first is exempt.
+// decideSuspects returns the backups as retention must see them: a suspect one counts as damaged. If that would leave no good full
+// backup, the oldest one that may still be restorable counts as good, so that it is protected.
 func decideSuspects(backups []pgbackrest.Backup, evidence pgbackrest.Evidence) []pgbackrest.Backup {
 	backups = evidence.Mark(backups)
 	best := slices.IndexFunc(backups, func(b pgbackrest.Backup) bool { return isGoodFull(b) && !b.Unrestorable })

@@ -52,7 +52,7 @@ func decideProbeLevel(before, next settings.Stored) probeLevel {
 	case before.Secrets != next.Secrets:
 		return probeAccess
 	}
-	return probeNone // a full repository must still accept a shorter retention
+	return probeNone // a test would fail on a full repository, and so prevent shortening its retention
 }
 
 // probeFromAllNodes tests the repository from the reachable replicas, and then from the primary, whose test can take long.

@@ -17,12 +17,12 @@ import (
 // evidenceCheckInterval can be short, because the check reads only memory.
 const evidenceCheckInterval = time.Second
 
-// MarkSuspects returns the backups with what the cluster knows against them.
+// MarkSuspects returns the backups, with those marked that the cluster's evidence makes suspect.
 func (inv *Inventory) MarkSuspects(backups []pgbackrest.Backup) []pgbackrest.Backup {
 	return integrity.BackupEvidence(inv.n.World()).Mark(backups)
 }
 
-// EvidenceJob copies the cluster's evidence to the repositories. It repeats that for one that was away or is new.
+// EvidenceJob copies the cluster's evidence to the repositories. It repeats that at intervals, in case one was unreachable or is new.
 func (inv *Inventory) EvidenceJob() schedule.Job {
 	var stored pgbackrest.Evidence
 	var storedAt time.Time

@@ -75,7 +75,7 @@ func decideMissingWAL(src, dst pgbackrest.Archive, backups []pgbackrest.Backup) 
 	return out
 }
 
-// BackfillWAL copies the WAL that the local repository with the number to lacks from the other one.
+// BackfillWAL copies missing WAL from one local repository to the other. to is the number of the receiving repository.
 func (m *Maintainer) BackfillWAL(ctx context.Context, v settings.Stored, to int) (copied int, err error) {
 	r := m.repos.Runner(m.n.Paths.BackupConf())
 	info, err := r.Info(ctx)

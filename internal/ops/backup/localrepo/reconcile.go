@@ -46,7 +46,9 @@ func (m *Maintainer) Reconcile(ctx context.Context, v settings.Stored, rev int64
 	backlog, err := archiving.Backlog(m.n.Config.Postgres.DataDir)
 	isSilent := func(name string) bool { return !m.repos.NodeState(name).IsAnswering() }
 	if slices.ContainsFunc(v.RepoNodes(), isSilent) {
-		m.stall.lastProgress = time.Time{} // an unreachable node blocks WAL; PostgreSQL may retry only a minute later
+		// The unreachable node explains the backlog. The measurement of a stall starts again when it is back, because PostgreSQL may
+		// retry only a minute later.
+		m.stall.lastProgress = time.Time{}
 	}
 	stalled := m.stall.isStalled(backlog, time.Now())
 	errs := []error{err, m.refillRepos(ctx, v)}

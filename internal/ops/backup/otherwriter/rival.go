@@ -27,8 +27,8 @@ const (
 	rivalStallLimit = 10 * time.Minute
 )
 
-// decideKeptArchiving reports whether the cluster on timeline was archiving without a pause when a later generation began, at the time
-// at.
+// decideKeptArchiving reports whether this cluster was archiving without a pause when a later generation began. timeline is this
+// cluster's, and at is the start of that generation.
 func decideKeptArchiving(a pgbackrest.Archive, timeline uint32, at, now time.Time) bool {
 	var times []time.Time
 	for s, archived := range a.Segments {

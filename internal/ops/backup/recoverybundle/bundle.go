@@ -40,8 +40,8 @@ type Attacher interface {
 	BackupFile(ctx context.Context, repo int, backup, name string) ([]byte, error)
 }
 
-// FileName differs for each node and generation. Repositories have no conditional write, so with one shared name a
-// slow node, or a host that was believed lost, could replace a newer bundle.
+// FileName returns the name of a bundle's file, which differs for each node and generation. Repositories have no conditional write, so
+// with one shared name a slow node, or a host that was believed lost, could replace a newer bundle.
 func FileName(node string, g selffence.Generation) string {
 	sum := sha256.Sum256([]byte(g.ID + "/" + node))
 	return fmt.Sprintf("%s%d.%x", bundlePrefix, g.Number, sum[:8])

@@ -17,7 +17,7 @@ func (k *Keeper) ExportRecoveryKey(ctx context.Context) (out api.BackupKey, err 
 		return out, err
 	}
 	if _, err := k.n.Store(); err != nil {
-		return out, err // the cached settings may be stale
+		return out, err // without etcd, the cached settings may be stale
 	}
 	v, rev := k.settings.Get()
 	if !v.On {

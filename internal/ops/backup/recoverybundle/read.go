@@ -62,7 +62,7 @@ func (k RecoveryKey) Bundles(ctx context.Context, store Attacher, repo int, back
 			all = append(all, bundle)
 		case !isMissingOrDamaged(err):
 			return nil, nil, err
-		case !errors.Is(err, fs.ErrNotExist): // the backups of newer versions have no such file
+		case !errors.Is(err, fs.ErrNotExist): // a missing file is no damage: newer versions store none in a backup
 			damaged = append(damaged, backup.Label+"/"+bundleLabel)
 		}
 		if len(all) > 0 {

@@ -14,8 +14,8 @@ import (
 // RoomDelay is how long a disk must have had more room before that counts. It prevents flapping at a threshold.
 const RoomDelay = 30 * time.Second
 
-// cancelDelay is how long a peer's disk must be about to fill before that counts. Its report includes temporary files, whose queries it
-// cancels meanwhile.
+// cancelDelay is how long a peer's disk must be about to fill before that counts. The cause may be the temporary files of queries, and
+// the peer cancels those queries within this time.
 const cancelDelay = 15 * time.Second
 
 // Room tracks the free space of the node-local repositories.

@@ -34,7 +34,8 @@ func (h backupHistory) isUrgent() bool {
 // started, or a switchover.
 const minRetryDelay, maxRetryDelay = 30 * time.Second, 30 * time.Minute
 
-// RetryDelay returns the minimum time after the last attempt at a backup. Without a failure, that attempt's result is not known yet.
+// RetryDelay returns the minimum time between two attempts at a backup. It is longest if the last attempt has not failed, because its
+// backup may just not be listed yet.
 func RetryDelay(consecutiveFailures int) time.Duration {
 	if consecutiveFailures == 0 {
 		return maxRetryDelay

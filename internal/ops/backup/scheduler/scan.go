@@ -58,7 +58,8 @@ func (s *Scheduler) scanIfDue(ctx context.Context, rs *repoState, v settings.Sto
 		rs.settings, rs.lastScan = v, time.Now()
 		s.scanRepo(ctx, rs, v)
 	}
-	// The first scan after a clock step has also found a backup that was running during the step. A later one is due.
+	// After a clock step, a backup is due until the newest label differs from the one noted here. It is noted only after a scan, so
+	// that a backup that was running during the step does not count. "none" stands for an empty repository.
 	if !rs.steppedAt.IsZero() && rs.lastBeforeStep == "" {
 		rs.lastBeforeStep = cmp.Or(rs.newest, "none")
 	}

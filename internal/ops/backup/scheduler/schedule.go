@@ -43,7 +43,8 @@ func (s *Scheduler) Job(runner *ops.Runner) schedule.Job {
 // schedules reports whether this node is responsible for the schedule.
 func (s *Scheduler) schedules() bool { return s.settings.IsArchiving() && s.n.AdmitsWriters() }
 
-// BundleProblemJob clears a failure to store the bundle on a node that schedules no backups. The primary does its own check.
+// BundleProblemJob clears a reported failure to store the recovery bundle on a node that schedules no backups. Only the scheduler's scans
+// check the bundle again, so the report would otherwise stay.
 func (s *Scheduler) BundleProblemJob() schedule.Job {
 	return schedule.Job{
 		Name: "leave the bundle's check to the primary", Every: repository.PollInterval,

@@ -57,7 +57,7 @@ func (e nodeEngine) Backup(ctx context.Context, repo int, full bool, progress pg
 	if _, err := e.taker.repos.WriteConfig(file, v, func(c *pgbackrest.Config) {
 		c.Repos = slices.DeleteFunc(c.Repos, func(r pgbackrest.Repo) bool { return r.Number != repo })
 		for i := range c.Repos {
-			c.Repos[i].Full = false // the node that requested the backup has decided that
+			c.Repos[i].Full = false // the node that requested the backup has already checked the disk's room
 		}
 		c.Primary = primary
 	}); err != nil {
@@ -99,8 +99,8 @@ func (t *Taker) remotePrimary(ctx context.Context) (*pgbackrest.Primary, error) 
 	return &p, nil
 }
 
-// labelZone returns the offset from UTC for backup labels. Older versions use the host's zone, and west of UTC they could take no backup
-// for hours after a label in UTC.
+// labelZone returns the offset from UTC of the time in backup labels, which is 0 unless the members run different versions of pgha.
+// Older versions use the host's zone, and labels must increase, so west of UTC they could take no backup for hours after a label in UTC.
 func labelZone(members []cluster.Member, now time.Time) time.Duration {
 	if node.RequireOneVersion(members) == nil {
 		return 0
