@@ -63,7 +63,7 @@ func isWorthTrying(next, failed selection.Candidate, to target.Target, err error
 
 	// The WAL ended before the target.
 	if unreached, ok := errors.AsType[TargetNotReachedError](err); ok {
-		// A newer backup was tried later only because it is suspect. It gets past WAL that may be damaged.
+		// A newer backup comes later in the plan only if it is suspect. It may not need the WAL at which the replay ended.
 		beginsAfterEnd := isNewer && next.IsSuspect() && next.Stop.After(unreached.lastCommit)
 		mayPrecedePoint := isOlder && to.Point != ""
 		return isOnOtherTimeline || beginsAfterEnd || mayPrecedePoint

@@ -36,7 +36,7 @@ func (c *coordinator) restoreInPlace(ctx context.Context, _ *node.Node, run *ops
 	case stepAbort:
 		return api.Restored{}, c.abort(ctx, run, p.nodeRemoved)
 	case stepResume:
-		err = c.takeUp(ctx, run, p, req.To)
+		err = c.announceResume(ctx, run, p, req.To)
 	case stepBegin:
 		err = c.begin(ctx, run, p)
 	}
@@ -46,9 +46,9 @@ func (c *coordinator) restoreInPlace(ctx context.Context, _ *node.Node, run *ops
 	return c.runPhases(ctx, run)
 }
 
-// takeUp announces that the stored operation continues. If the operator has typed another target, which [decideStep] allows only
-// during an overwrite, it stores that target under a new ID, so that data of the earlier target does not count as complete.
-func (c *coordinator) takeUp(ctx context.Context, run *ops.Run, p preflight, typedTarget string) error {
+// announceResume reports that the stored operation continues. If the operator has typed another target, which [decideStep] allows
+// only during an overwrite, it stores that target under a new ID, so that data of the earlier target does not count as complete.
+func (c *coordinator) announceResume(ctx context.Context, run *ops.Run, p preflight, typedTarget string) error {
 	op := *p.Current
 	if hasNewTarget := !p.undo && op.To != p.to.String(); hasNewTarget {
 		op.RawTo = strings.TrimSpace(typedTarget)

@@ -67,7 +67,7 @@ func (s *stage) archiveTimeline(ctx context.Context, primary cluster.Member) (ui
 	return status.Timeline, nil
 }
 
-// awaitReplicas waits for each replica to follow the primary. A late replica is only reported; an error means that ctx has ended.
+// awaitReplicas waits for each replica to follow the primary. A late replica is only reported; only the end of ctx is an error.
 func (s *stage) awaitReplicas(ctx context.Context, primary string) error {
 	for _, m := range s.n.World().Members {
 		if m.Role != cluster.RoleData || m.Name == primary {

@@ -7,10 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"pgha/internal/ops/restore/engine"
-	"pgha/internal/ops/restore/message"
-	"pgha/internal/ops/restore/worker"
-
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
@@ -19,7 +15,10 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/node/advice"
 	"pgha/internal/ops"
+	"pgha/internal/ops/restore/engine"
 	"pgha/internal/ops/restore/external"
+	"pgha/internal/ops/restore/message"
+	"pgha/internal/ops/restore/worker"
 	"pgha/internal/ops/switchover"
 )
 
@@ -218,7 +217,7 @@ func (s *stage) replaceLiveData(ctx context.Context) (engine.Result, error) {
 }
 
 // startPrimary is [phaseStart], in which the restoring node lets Patroni start by itself. It waits until clients are served, and
-// warns of users who had less access before the restore.
+// warns of the access that the restore has given back to users, such as a dropped role or an old password.
 func (s *stage) startPrimary(ctx context.Context, formerUsers external.Users) error {
 	if err := awaitPrimary(ctx, s.n, s.run, s.op.Node); err != nil {
 		return err

@@ -5,16 +5,15 @@ import (
 	"fmt"
 	"slices"
 
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/node/advice"
 	"pgha/internal/ops/restore/engine"
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/rescue"
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
-
-	"pgha/api"
-	"pgha/internal/model/cluster"
-	"pgha/internal/node"
-	"pgha/internal/node/advice"
 	"pgha/internal/pg/patroni"
 )
 

@@ -10,11 +10,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"pgha/internal/ops/restore/archivewal"
-	"pgha/internal/ops/restore/message"
-	"pgha/internal/ops/restore/target"
-
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
@@ -22,6 +17,9 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/ops/restore/archivewal"
+	"pgha/internal/ops/restore/message"
+	"pgha/internal/ops/restore/target"
 )
 
 // Key is the etcd key of the restore points, relative to the cluster prefix.
