@@ -55,6 +55,10 @@ func (c *coordinator) runPhases(ctx context.Context, run *ops.Run) (api.Restored
 			err = s.startPrimary(ctx, formerUsers)
 		case phaseFollow:
 			return s.finish(ctx)
+		default:
+			err = cluster.Errorf(cluster.CodeConflict,
+				"%s is in the phase %q, which this version of pgha does not know: resume it on a node with the newest version",
+				s.op, s.op.Phase)
 		}
 		if err == nil {
 			err = s.save(ctx)
