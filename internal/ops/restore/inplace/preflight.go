@@ -85,11 +85,20 @@ func (p *preflight) proposeRestore(ctx context.Context, n *node.Node, req api.Re
 	if err != nil {
 		return err
 	}
-	if n.World().IsPassive(p.next.Node) { // a node in a remote site cannot become the primary
-		p.next.Node = p.gateOwner
+	if err := p.checkNodeIsActive(n.World()); err != nil {
+		return err
 	}
 	p.nodeResult, err = preflightOn(ctx, n, member, PreflightRequest{To: new(p.next.Target), Discard: req.Discard})
 	return err
+}
+
+// checkNodeIsActive refuses a rescue whose node was in the active site when it was chosen, but is in a remote one now.
+// The last primary, which runs every other restore, is always accepted.
+func (p *preflight) checkNodeIsActive(w node.World) error {
+	if name := p.next.Node; name != p.gateOwner && w.IsPassive(name) {
+		return cluster.Errorf(cluster.CodeConflict, "%s is in a remote site now, and cannot become the primary: repeat the command", name)
+	}
+	return nil
 }
 
 // proposeUndo sets next to the undo of the last restore. It prefers the data that this restore has moved aside, which needs no
