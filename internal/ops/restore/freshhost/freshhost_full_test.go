@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"pgha/internal/ops/restore/archivewal"
 	"pgha/internal/ops/restore/selection"
@@ -16,6 +17,7 @@ import (
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/must"
 	"pgha/tests/kit/restoretest"
+	"pgha/tests/kit/safety"
 )
 
 // flakyRepository records the last restore's options and can simulate an unreachable repository.
@@ -152,4 +154,19 @@ func TestFreshHostReplaysNewTablespace(t *testing.T) {
 		t.Error("the restored table lacks its row")
 	}
 	must.Succeed(t, h.Clear(ctx))
+}
+
+func TestFreshHostOffersPositionsForAmbiguousTime(t *testing.T) {
+	f, ctx := restoretest.StartWithClock(t), t.Context()
+	beforeTruncate := f.ExecAt(t, 0, "INSERT INTO orders VALUES (1)")
+	f.ExecAt(t, -2*time.Hour, "TRUNCATE orders") // dated before the target, although it came after it
+	must.Succeed(t, archivewal.Switch(ctx, f.Live))
+
+	h := newFreshHost(f.Fixture)
+	source, err := h.FindSource(ctx, beforeTruncate.String())
+	must.Succeed(t, err)
+	_, err = h.Restore(ctx, source, t.Logf)
+	if err == nil || !strings.Contains(err.Error(), "clock") || strings.Count(err.Error(), "--to lsn:") < 2 {
+		safety.WrongRestoredData.Errorf(t, "an ambiguous time is answered with %v", err)
+	}
 }

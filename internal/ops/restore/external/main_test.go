@@ -1,0 +1,9 @@
+package external
+
+import (
+	"testing"
+
+	"pgha/tests/kit/wait"
+)
+
+func TestMain(m *testing.M) { wait.ExitWithoutLeaks(m.Run()) }
