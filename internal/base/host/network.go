@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -33,24 +34,19 @@ func HasIPv6() bool {
 // TCPStallCount returns a counter that changes with every TCP retransmission or window probe. While it is constant, no session is
 // waiting for a dead peer. Tail loss probes are excluded: they are frequent and only indicate a slightly late ACK.
 func TCPStallCount() (uint64, error) {
-	const minus = ^uint64(0)
-	var n uint64
-	for table, columns := range map[string]map[string]uint64{
-		"snmp": {"RetransSegs": 1}, "netstat": {"TCPLossProbes": minus, "TCPTimeouts": 1, "TCPWinProbe": 1},
-	} {
-		data, err := os.ReadFile("/proc/thread-self/net/" + table)
-		if err != nil {
-			return 0, fmt.Errorf("read the kernel's TCP counters: %w", err)
-		}
-		for column, sign := range columns {
-			v, err := parseCounter(string(data), column)
-			if err != nil {
-				return 0, fmt.Errorf("read the kernel's TCP counters: %w", err)
-			}
-			n += sign * v
-		}
+	snmp, snmpErr := os.ReadFile("/proc/thread-self/net/snmp")
+	netstat, netstatErr := os.ReadFile("/proc/thread-self/net/netstat")
+	if err := cmp.Or(snmpErr, netstatErr); err != nil {
+		return 0, fmt.Errorf("read the kernel's TCP counters: %w", err)
 	}
-	return n, nil
+	retransmissions, retransmissionsErr := parseCounter(string(snmp), "RetransSegs")
+	lossProbes, lossProbesErr := parseCounter(string(netstat), "TCPLossProbes")
+	timeouts, timeoutsErr := parseCounter(string(netstat), "TCPTimeouts")
+	windowProbes, windowProbesErr := parseCounter(string(netstat), "TCPWinProbe")
+	if err := cmp.Or(retransmissionsErr, lossProbesErr, timeoutsErr, windowProbesErr); err != nil {
+		return 0, fmt.Errorf("read the kernel's TCP counters: %w", err)
+	}
+	return retransmissions - lossProbes + timeouts + windowProbes, nil
 }
 
 // parseCounter reads a counter from a kernel table with alternating lines of names and values.

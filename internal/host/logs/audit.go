@@ -14,8 +14,9 @@ import (
 	"time"
 )
 
-// A server sees the address of the HAProxy that a client has used, which may run on another node. So each node reports routes, from
-// HAProxy's log, beside the logins and statements, and an AuditTrail joins the records of all nodes.
+// PostgreSQL and PgBouncer do not see a client's address, but that of the HAProxy which the client has used, possibly on another node.
+// So besides logins and statements, each node reports routes from HAProxy's log: a route names the client behind a source address and
+// port. An AuditTrail joins the records of all nodes.
 
 // The fields of audit records.
 const (
@@ -43,14 +44,15 @@ const (
 const (
 	localClient  = "[local]"
 	poolerClient = "pooler"
-	// routeLead dates a route back, so that it precedes its login even if the clocks of two nodes differ. The kernel reuses a port only
-	// after a second.
+	// routeLead dates a route back, so that it precedes its login even if the clocks of two nodes differ. It is too short to reach
+	// the previous connection from the same port, because the kernel reuses a port only after a second.
 	routeLead = 500 * time.Millisecond
 	// maxLoginDelay exceeds the time that PostgreSQL and PgBouncer allow for a login.
 	maxLoginDelay = 2 * time.Minute
 )
 
 var (
+	// routePattern matches the client, the frontend, the source and the Unix time in milliseconds of a line in HAProxy's log.
 	routePattern = regexp.MustCompile(`^(\S+):\d+ \[\S+\] (\S+) .* from (\S+:\d+) at (\d+)$`)
 	// poolerPattern matches the time, the database, the user, the source and the message of a line about a client.
 	poolerPattern      = regexp.MustCompile(`(?s)^(\S+ \S+ \S+) \[\d+\] [A-Z]+ C-\w+: (.*)/(.*)@(127\.0\.0\.\d+:\d+) (.*)$`)
@@ -58,12 +60,13 @@ var (
 	// refusalPattern matches the errors that end a connection before it has become a session.
 	refusalPattern = regexp.MustCompile(`(?i)authentication|pg_hba\.conf|does not exist|not permitted to log in|permission denied for database|` +
 		`too many c|connection slots|client certificate|not currently accepting|login|no such (user|database)|SSL required|startup parameter`)
-	// ownUsers log in every few seconds.
+	// ownUsers are pgha's users. Their logins are omitted, because they occur every few seconds.
 	ownUsers = []string{"pgha_monitor", "pgha_probe", "pgha_pooler", "pgha_console"}
 )
 
 func noRecords() []Record { return nil }
 
+// auditReaders returns a reader for each log with audit records. It changes daemon, the reader of pgha's own log, into one of them.
 func (f Files) auditReaders(daemon *logReader) []*logReader {
 	parse := daemon.feed
 	daemon.feed = func(line []byte) []Record { return auditChanges(parse(line)) }
@@ -81,8 +84,10 @@ func (f Files) auditReaders(daemon *logReader) []*logReader {
 func auditChanges(records []Record) []Record {
 	for i, r := range records {
 		kind, actor := r.Fields["event"], r.Fields["actor"]
-		isChange := kind == "config" || kind == "secrets" || kind == "operation" && importEventPattern.MatchString(r.Msg)
-		if isChange && actor != nil && actor != Pgha {
+		isImport := kind == "operation" && importEventPattern.MatchString(r.Msg)
+		isChange := kind == "config" || kind == "secrets" || isImport
+		isByOperator := actor != nil && actor != Pgha
+		if isChange && isByOperator {
 			records[i] = Record{Time: r.Time, Component: Audit, Msg: r.Msg,
 				Fields: map[string]any{FieldEvent: eventChange, FieldClient: actor, FieldUser: "postgres", FieldDatabase: ""}}
 		}
@@ -90,6 +95,7 @@ func auditChanges(records []Record) []Record {
 	return records
 }
 
+// rotatedFiles returns a function that lists a log and its rotated predecessors, oldest first.
 func rotatedFiles(path string) func() ([]string, error) {
 	return func() ([]string, error) {
 		paths, err := filepath.Glob(path + ".[1-9]")
@@ -103,13 +109,13 @@ func parseRoute(line []byte) []Record {
 	if m == nil {
 		return nil
 	}
-	client := strings.TrimPrefix(m[1], "::ffff:")
-	if m[2] == "fe_pool" {
+	client, frontend, source := strings.TrimPrefix(m[1], "::ffff:"), m[2], m[3]
+	if frontend == "fe_pool" { // through which PgBouncer reaches the primary
 		client = poolerClient
 	}
 	ms, _ := strconv.ParseInt(m[4], 10, 64) // the pattern admits only digits
 	return []Record{{Time: time.UnixMilli(ms).Add(-routeLead), Component: Audit,
-		Fields: map[string]any{FieldEvent: eventRoute, FieldClient: client, fieldSource: m[3]}}}
+		Fields: map[string]any{FieldEvent: eventRoute, FieldClient: client, fieldSource: source}}}
 }
 
 // poolerParser joins the lines of a message. PgBouncer writes a tab after each line break in a name.
@@ -132,23 +138,28 @@ func (p *poolerParser) flush() []Record {
 	return done
 }
 
+// parsePoolerLogin returns the record of a login or a failed login in PgBouncer's log, and nothing for other messages.
 func parsePoolerLogin(line []byte) []Record {
 	m := poolerPattern.FindStringSubmatch(strings.ToValidUTF8(string(line), "\uFFFD"))
 	if m == nil {
 		return nil
 	}
 	at, _ := time.ParseInLocation("2006-01-02 15:04:05.000 MST", m[1], time.Local) // a zero time sorts first
-	r := Record{Time: at, Component: Audit, Fields: map[string]any{FieldDatabase: m[2], FieldUser: m[3], fieldSource: m[4]}}
-	reason, refused := strings.CutPrefix(m[5], "pooler error: ")
+	database, user := m[2], m[3]
+	source, message := m[4], m[5]
+	r := Record{Time: at, Component: Audit, Fields: map[string]any{FieldDatabase: database, FieldUser: user, fieldSource: source}}
+	nameImitatesSource := bytes.Count(line, []byte("@127.0.0.")) > 1
+	awaitsUserLookup := user == "(nouser)" && database != "(nodb)"
+	reason, isError := strings.CutPrefix(message, "pooler error: ")
 	switch {
-	case bytes.Count(line, []byte("@127.0.0.")) > 1: // a name imitates the address, so no field is certain
+	case nameImitatesSource: // the line can be split in several ways, so no field is certain
 		r.Level, r.Msg = slog.LevelWarn, m[0]
 		r.Fields = map[string]any{FieldEvent: eventUnclear, FieldClient: "unknown", FieldUser: "", FieldDatabase: ""}
-	case m[3] == "(nouser)" && m[2] != "(nodb)" && strings.HasPrefix(m[5], "closing because: client "):
+	case awaitsUserLookup && strings.HasPrefix(message, "closing because: client "):
 		r.Level, r.Msg, r.Fields[FieldEvent] = slog.LevelWarn, "the client left before the pooler could look up its user", eventFailed
-	case refused && refusalPattern.MatchString(reason):
+	case isError && refusalPattern.MatchString(reason):
 		r.Level, r.Msg, r.Fields[FieldEvent] = slog.LevelWarn, reason, eventFailed
-	case strings.HasPrefix(m[5], "login attempt: ") && !slices.Contains(ownUsers, m[3]):
+	case strings.HasPrefix(message, "login attempt: ") && !slices.Contains(ownUsers, user):
 		r.Msg, r.Fields[FieldEvent] = "at the pooler, unless a failure follows", eventLogin
 	default:
 		return nil
@@ -172,8 +183,8 @@ type knownClient struct {
 	lastUse int       // a value of AuditTrail.added
 }
 
-// forgetUnused bounds the memory of a trail that follows the logs, which do not record the end of a session. It keeps what a new
-// trail would learn from its backlog.
+// forgetUnused deletes the routes and sessions that none of the last MaxLines records has used. The logs do not record the end of a
+// session, so a trail that follows them would otherwise grow forever. A new trail would not know older clients either.
 func (t *AuditTrail) forgetUnused() {
 	isUnused := func(_ string, c knownClient) bool { return t.added-c.lastUse > MaxLines }
 	maps.DeleteFunc(t.routes, isUnused)
@@ -189,40 +200,71 @@ func (t *AuditTrail) Add(r Record) (Record, bool) {
 	if t.added%MaxLines == 0 {
 		t.forgetUnused()
 	}
-	source, ok := r.Fields[fieldSource].(string)
-	if !ok {
-		return r, true // from the daemon's log
+	if _, hasSource := r.Fields[fieldSource].(string); !hasSource {
+		return r, true // from the daemon's log, which names the client itself
 	}
-	host := source[:max(0, strings.LastIndex(source, ":"))]
-	isPooled := strings.HasPrefix(host, "127.") && r.Fields["pid"] == nil
-	if isPooled {
-		source = r.Node + " " + source
-	}
+	conn := connectionOf(r)
 	if r.Fields[FieldEvent] == eventRoute {
-		t.routes[source] = knownClient{name: fmt.Sprint(r.Fields[FieldClient]), at: r.Time, lastUse: t.added}
+		t.routes[conn.routeKey] = knownClient{name: fmt.Sprint(r.Fields[FieldClient]), at: r.Time, lastUse: t.added}
 		return r, false
 	}
-	session := fmt.Sprint(r.Node, source, r.Fields["pid"])
-	route, routed := t.routes[source]
-	login, loggedIn := t.sessions[session]
-	isStatement := r.Fields[FieldEvent] == eventSQL || r.Fields[FieldEvent] == eventFailedSQL
-	if isStatement && r.Fields[fieldID] == nil { // a node with pgha 0.4.0 sends the passwords
+	if isStatement(r) && r.Fields[fieldID] == nil { // only pgha 0.4.0 sends no ID, and it does not hide passwords
 		r.Msg = redactor{}.hide(r.Msg)
 	}
-	inSession := loggedIn && isStatement
-	client := cmp.Or(host, localClient)
-	switch {
-	case inSession:
-		client = login.name
-	case routed && r.Time.Sub(route.at) < maxLoginDelay:
-		client = route.name
-	case isPooled || slices.Contains(t.Proxies, host):
-		client = "on or through " + host
-	}
-	if r.Fields[FieldEvent] == eventLogin || inSession {
-		t.sessions[session] = knownClient{name: client, lastUse: t.added}
-	}
-	r.line, r.Fields[FieldClient] = nil, client
+	client := t.resolveClient(r, conn)
+	r.Fields[FieldClient] = client
 	delete(r.Fields, fieldSource)
-	return r, client != poolerClient || isStatement // the pooler has logged its own clients
+	r.line = nil // the original line has the old fields
+	// PgBouncer has logged the logins of its clients, so its own logins at PostgreSQL are omitted.
+	isPoolersLogin := client == poolerClient && !isStatement(r)
+	return r, !isPoolersLogin
+}
+
+func isStatement(r Record) bool {
+	return r.Fields[FieldEvent] == eventSQL || r.Fields[FieldEvent] == eventFailedSQL
+}
+
+// connection is the connection to a server that a record is about.
+type connection struct {
+	host       string // the source without its port; "" for a Unix socket
+	isToPooler bool
+	routeKey   string // in AuditTrail.routes
+	sessionKey string // in AuditTrail.sessions
+}
+
+func connectionOf(r Record) connection {
+	source, _ := r.Fields[fieldSource].(string)
+	conn := connection{host: source[:max(0, strings.LastIndex(source, ":"))], routeKey: source}
+	// HAProxy reaches PgBouncer over loopback. PostgreSQL can have clients there too, but only its records have a process ID.
+	conn.isToPooler = strings.HasPrefix(conn.host, "127.") && r.Fields["pid"] == nil
+	if conn.isToPooler {
+		conn.routeKey = r.Node + " " + source // all nodes have the same loopback addresses
+	}
+	conn.sessionKey = fmt.Sprint(r.Node, conn.routeKey, r.Fields["pid"])
+	return conn
+}
+
+// resolveClient returns the client of a login or a statement. A login starts a session, whose statements get the same client.
+func (t *AuditTrail) resolveClient(r Record, conn connection) string {
+	if session, isKnown := t.sessions[conn.sessionKey]; isKnown && isStatement(r) {
+		t.sessions[conn.sessionKey] = knownClient{name: session.name, lastUse: t.added}
+		return session.name
+	}
+	client := t.clientBehind(conn, r.Time)
+	if r.Fields[FieldEvent] == eventLogin {
+		t.sessions[conn.sessionKey] = knownClient{name: client, lastUse: t.added}
+	}
+	return client
+}
+
+// clientBehind returns the client of the connection's route, if that is recent at the given time, or else describes the source.
+func (t *AuditTrail) clientBehind(conn connection, at time.Time) string {
+	if route, isKnown := t.routes[conn.routeKey]; isKnown && at.Sub(route.at) < maxLoginDelay {
+		return route.name
+	}
+	mayBeHAProxy := conn.isToPooler || slices.Contains(t.Proxies, conn.host)
+	if mayBeHAProxy {
+		return "on or through " + conn.host
+	}
+	return cmp.Or(conn.host, localClient)
 }

@@ -45,7 +45,16 @@ type daemon struct {
 	done chan struct{}
 	// Valid once done is closed.
 	err         error
-	hitEtcdRace bool // crashed with etcdRaceMessage and is restarted
+	hitEtcdRace bool // the process crashed with etcdRaceMessage, so the bed starts another
+}
+
+func (d *daemon) hasExited() bool {
+	select {
+	case <-d.done:
+		return true
+	default:
+		return false
+	}
 }
 
 // New returns a bed on the hosts of l, which keeps the output of daemons in dir. bin is the pgha program to run.
@@ -70,38 +79,59 @@ func (b *Bed) Pgha(ctx context.Context, host string, args ...string) (string, er
 func (b *Bed) Start(ctx context.Context, host string, args ...string) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	out, err := os.OpenFile(filepath.Join(b.dir, host+".out"), os.O_CREATE|os.O_WRONLY|os.O_APPEND|os.O_TRUNC, 0o600)
+	files, err := b.openOutputFiles(host)
 	if err != nil {
-		return fmt.Errorf("create output file: %w", err)
+		return err
 	}
-	// The daemon outlives ctx. Like a systemd service, it leads its own session, and so has its own autogroup.
+	// The daemon outlives ctx. Like a systemd service, it leads its own session, so the kernel schedules it in its own autogroup.
 	cmd := b.Host(host).Command(context.WithoutCancel(ctx), "setsid", append([]string{b.bin}, args...)...)
-	stderr, err := os.OpenFile(filepath.Join(b.dir, host+".err"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	if err != nil {
-		return errors.Join(fmt.Errorf("create output file: %w", err), out.Close())
-	}
-	stderrOffset, err := stderr.Seek(0, io.SeekEnd)
-	if err != nil {
-		return errors.Join(fmt.Errorf("find end of output file: %w", err), out.Close(), stderr.Close())
-	}
 	cmd.Env = append(cmd.Env, b.DaemonEnv...)
-	cmd.Stdout, cmd.Stderr = out, stderr
+	cmd.Stdout, cmd.Stderr = files.stdout, files.stderr
 	if err := cmd.Start(); err != nil {
-		return errors.Join(fmt.Errorf("start pgha %s on %s: %w", strings.Join(args, " "), host, err), out.Close(), stderr.Close())
+		return errors.Join(fmt.Errorf("start pgha %s on %s: %w", strings.Join(args, " "), host, err), files.close())
 	}
 	d := &daemon{cmd: cmd, done: make(chan struct{})}
 	b.daemons[host] = d
-	go func() {
-		d.err = errors.Join(cmd.Wait(), out.Close(), stderr.Close())
-		all := b.Stderr(host)
-		d.hitEtcdRace = int(stderrOffset) < len(all) && strings.Contains(all[stderrOffset:], etcdRaceMessage)
-		close(d.done)
-		if d.hitEtcdRace {
-			fmt.Fprintln(b.notices, EtcdCrashNotice, host)
-			_ = b.Run(ctx, host) // a failure surfaces as an unreachable daemon
-		}
-	}()
+	go b.awaitExit(ctx, host, d, files)
 	return nil
+}
+
+// outputFiles receive the output of one daemon.
+type outputFiles struct {
+	stdout      *os.File // emptied for each daemon
+	stderr      *os.File // shared with the host's earlier daemons
+	stderrStart int      // the offset in stderr at which this daemon's output starts
+}
+
+func (b *Bed) openOutputFiles(host string) (outputFiles, error) {
+	stdout, err := os.OpenFile(filepath.Join(b.dir, host+".out"), os.O_CREATE|os.O_WRONLY|os.O_APPEND|os.O_TRUNC, 0o600)
+	if err != nil {
+		return outputFiles{}, fmt.Errorf("create output file: %w", err)
+	}
+	stderr, err := os.OpenFile(filepath.Join(b.dir, host+".err"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	if err != nil {
+		return outputFiles{}, errors.Join(fmt.Errorf("create output file: %w", err), stdout.Close())
+	}
+	end, err := stderr.Seek(0, io.SeekEnd)
+	if err != nil {
+		return outputFiles{}, errors.Join(fmt.Errorf("find end of output file: %w", err), stdout.Close(), stderr.Close())
+	}
+	return outputFiles{stdout: stdout, stderr: stderr, stderrStart: int(end)}, nil
+}
+
+func (f outputFiles) close() error { return errors.Join(f.stdout.Close(), f.stderr.Close()) }
+
+// awaitExit records how a daemon ends. If it has crashed with etcdRaceMessage, awaitExit restarts it, as systemd would.
+func (b *Bed) awaitExit(ctx context.Context, host string, d *daemon, files outputFiles) {
+	d.err = errors.Join(d.cmd.Wait(), files.close())
+	stderr := b.Stderr(host)
+	ownStderr := stderr[min(files.stderrStart, len(stderr)):]
+	d.hitEtcdRace = strings.Contains(ownStderr, etcdRaceMessage)
+	close(d.done)
+	if d.hitEtcdRace {
+		fmt.Fprintln(b.notices, EtcdCrashNotice, host)
+		_ = b.Run(ctx, host) // a failure surfaces as an unreachable daemon
+	}
 }
 
 // etcdRaceMessage identifies a crash caused by an etcd 3.7 bug, after which systemd would restart pgha. Just after a member with
@@ -169,9 +199,8 @@ func (b *Bed) Join(ctx context.Context, host, token string, args ...string) (api
 	return s, err
 }
 
-// StartAndRead starts a command and waits for the JSON value that it prints
-// when it is ready.
-func (b *Bed) StartAndRead(ctx context.Context, host string, v any, args ...string) error {
+// StartAndRead starts a command, waits for the JSON value that it prints when it is ready, and decodes that into result.
+func (b *Bed) StartAndRead(ctx context.Context, host string, result any, args ...string) error {
 	if err := b.Start(ctx, host, args...); err != nil {
 		return err
 	}
@@ -181,25 +210,40 @@ func (b *Bed) StartAndRead(ctx context.Context, host string, v any, args ...stri
 		if err != nil {
 			return err
 		}
-		var printed struct{ Error any } // a failure is JSON too, and would pass for an empty result
-		decode := func(v any) bool { return json.NewDecoder(bytes.NewReader(out)).Decode(v) == nil }
-		if decode(&printed) && printed.Error == nil && decode(v) {
+		if decodeResult(out, result) {
 			return nil
 		}
-		select {
-		case <-d.done:
-			if s, isJoin := v.(*api.Status); isJoin && d.hitEtcdRace { // under systemd, join would keep waiting
-				*s, err = b.Status(ctx, host)
-				if err == nil && (s.Health == api.Unknown || s.Waiting != "") {
-					err = fmt.Errorf("the daemon was restarted and reports: %s %s", s.Verdict, s.Waiting)
-				}
-				return err
-			}
-			return Permanent(fmt.Errorf("pgha %s exited: %w: %s", args[0], d.err, lastLines(b.Stderr(host), 15)))
-		default:
+		if !d.hasExited() {
 			return fmt.Errorf("the command has printed no result yet; last output: %s", lastLines(b.Stderr(host), 3))
 		}
+		status, isJoin := result.(*api.Status) // pgha join prints a status
+		if isJoin && d.hitEtcdRace {
+			return b.readStatusAfterRestart(ctx, host, status)
+		}
+		return Permanent(fmt.Errorf("pgha %s exited: %w: %s", args[0], d.err, lastLines(b.Stderr(host), 15)))
 	})
+}
+
+// decodeResult decodes the first JSON value of a command's output, and reports whether the value is complete and describes a success.
+func decodeResult(out []byte, result any) bool {
+	var failure struct{ Error any } // a failure is JSON too, and would pass for an empty result
+	if err := json.NewDecoder(bytes.NewReader(out)).Decode(&failure); err != nil || failure.Error != nil {
+		return false
+	}
+	return json.NewDecoder(bytes.NewReader(out)).Decode(result) == nil
+}
+
+// readStatusAfterRestart supplies the result of a pgha join that crashed with etcdRaceMessage. Under systemd, the command would keep
+// waiting for the restarted daemon, so this function returns an error until that daemon is ready.
+func (b *Bed) readStatusAfterRestart(ctx context.Context, host string, status *api.Status) (err error) {
+	*status, err = b.Status(ctx, host)
+	if err != nil {
+		return err
+	}
+	if status.Health == api.Unknown || status.Waiting != "" {
+		return fmt.Errorf("the daemon was restarted and reports: %s %s", status.Verdict, status.Waiting)
+	}
+	return nil
 }
 
 // Run starts the daemon of a host that is a node already.

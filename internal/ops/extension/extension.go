@@ -37,7 +37,7 @@ func checkNames(in api.ExtensionRequest) error {
 	return nil
 }
 
-// checkRequest precedes an addition and an update.
+// checkRequest has the checks of an addition or an update that need no database session.
 func checkRequest(n *node.Node, in api.ExtensionRequest) error {
 	return cmp.Or(checkNames(in), refuseSuperuserOnly(in.Name), node.RequireOneVersion(n.World().Members))
 }
@@ -54,9 +54,9 @@ func connectToPrimary(n *node.Node) pgsession.Connector {
 
 // onPrimary calls do with a session in a database. It adds PostgreSQL's details to an error, such as the dependent objects.
 func onPrimary(ctx context.Context, n *node.Node, database string, do func(*pgx.Conn) error) error {
-	found := false
+	found := false // stays false if InDatabase skips a database that is missing or accepts no connections
 	err := pgsession.InDatabase(ctx, connectToPrimary(n), database, func(conn *pgx.Conn) error {
-		found = conn.QueryRow(ctx, "SELECT FROM pg_database WHERE datname::text = $1", database).Scan() == nil // the server shortens names
+		found = hasDatabase(ctx, conn, database)
 		if !found {
 			return nil
 		}
@@ -71,11 +71,24 @@ func onPrimary(ctx context.Context, n *node.Node, database string, do func(*pgx.
 	return err
 }
 
+// hasDatabase reports whether a database has exactly this name. A successful connection does not prove that: the server truncates a
+// long name, and may then connect to another database.
+func hasDatabase(ctx context.Context, conn *pgx.Conn, name string) bool {
+	return conn.QueryRow(ctx, "SELECT FROM pg_database WHERE datname::text = $1", name).Scan() == nil
+}
+
+// installedSQL returns an api.Extension for each extension in the session's database.
+const installedSQL = `
+SELECT current_database(), extname, extversion, nspname, ` + updateSQL + `
+FROM pg_extension JOIN pg_namespace n ON n.oid = extnamespace
+WHERE extname <> 'plpgsql'
+ORDER BY extname`
+
+// list returns the extensions of the requested database, or of all databases.
 func list(ctx context.Context, n *node.Node, _ *ops.Run, in api.ExtensionRequest) (all []api.Extension, err error) {
 	all = []api.Extension{}
 	read := func(_ string, conn *pgx.Conn) error {
-		rows, _ := conn.Query(ctx, `SELECT current_database(), extname, extversion, nspname, `+updateSQL+`
-			FROM pg_extension JOIN pg_namespace n ON n.oid = extnamespace WHERE extname <> 'plpgsql' ORDER BY 2`)
+		rows, _ := conn.Query(ctx, installedSQL)
 		all, err = pgx.AppendRows(all, rows, pgx.RowToStructByPos[api.Extension]) // also returns the error of Query
 		return err
 	}
@@ -87,16 +100,33 @@ func list(ctx context.Context, n *node.Node, _ *ops.Run, in api.ExtensionRequest
 	return all, err
 }
 
-// dependentsSQL lists the tables of the extension $1, and the objects that prevent its drop. A trial DROP would lock them all.
-const dependentsSQL = `WITH RECURSIVE dropped(class, id) AS (
-	SELECT tableoid, oid FROM pg_extension WHERE extname = $1 AND extname <> 'plpgsql'
-	UNION SELECT classid, objid FROM dropped JOIN pg_depend ON (refclassid, refobjid) = (class, id) WHERE deptype <> 'n' AND objsubid = 0)
-SELECT ARRAY(SELECT oid::regclass::text FROM pg_class WHERE (tableoid, oid) IN (TABLE dropped) AND relkind IN ('r', 'p') ORDER BY 1),
-	ARRAY(SELECT DISTINCT pg_describe_object(classid, objid, objsubid) FROM dropped JOIN pg_depend ON (refclassid, refobjid) = (class, id)
-		WHERE deptype = 'n' AND (classid, objid) NOT IN (TABLE dropped) ORDER BY 1)
-WHERE EXISTS (TABLE dropped)`
+// dependentsSQL predicts a drop of the extension $1 from the catalog, because a trial DROP would lock every affected object. It returns
+// one row with two arrays, or no row if there is no such extension. In pg_depend, deptype 'n' marks an object that makes a drop
+// without CASCADE fail. An object with any other deptype is dropped together with the one on which it depends.
+const dependentsSQL = `
+WITH RECURSIVE dropped(class, id) AS (
+    -- the extension
+    SELECT tableoid, oid FROM pg_extension WHERE extname = $1 AND extname <> 'plpgsql'
+  UNION
+    -- the whole objects (not columns) that are dropped with it
+    SELECT classid, objid
+    FROM dropped JOIN pg_depend ON (refclassid, refobjid) = (class, id)
+    WHERE deptype <> 'n' AND objsubid = 0
+)
+SELECT
+  -- the ordinary and partitioned tables among them
+  ARRAY(SELECT oid::regclass::text
+        FROM pg_class
+        WHERE (tableoid, oid) IN (SELECT class, id FROM dropped) AND relkind IN ('r', 'p')
+        ORDER BY 1),
+  -- the other objects that depend on them, and so prevent the drop
+  ARRAY(SELECT DISTINCT pg_describe_object(classid, objid, objsubid)
+        FROM dropped JOIN pg_depend ON (refclassid, refobjid) = (class, id)
+        WHERE deptype = 'n' AND (classid, objid) NOT IN (SELECT class, id FROM dropped)
+        ORDER BY 1)
+WHERE EXISTS (SELECT FROM dropped)`
 
-// inspectDrop returns the tables of an extension on which nothing depends.
+// inspectDrop returns the tables that a drop of the extension would delete. It refuses the drop if other objects depend on the extension.
 func inspectDrop(ctx context.Context, conn *pgx.Conn, in api.ExtensionRequest) (tables []string, err error) {
 	if err := checkNames(in); err != nil {
 		return nil, err

@@ -13,11 +13,11 @@ import (
 	"pgha/internal/node/datasafety"
 )
 
-// RewindGuard answers the launcher before it rewinds or deletes this node's data.
+// RewindGuard tells the launcher, which runs Patroni with pgha's patches, whether it may rewind or delete this node's data.
 type RewindGuard struct {
 	n       *node.Node
 	mu      sync.Mutex
-	pending slowCheck[forkQuestion, forkResult]
+	pending slowCheck[forkQuestion, forkResult] // the comparison with the primary's files, which may outlast one question
 }
 
 // NewRewindGuard returns the guard of a data node.
@@ -27,7 +27,8 @@ func NewRewindGuard(n *node.Node) *RewindGuard { return &RewindGuard{n: n} }
 type launcherQuestion struct {
 	datasafety.Facts
 	timeline  uint32
-	fork, end uint64 // of the local WAL; 0 if unknown
+	fork      uint64 // the position at which the primary's history leaves the local WAL; 0 if unknown
+	end       uint64 // of the local WAL; 0 if unknown
 	isStandby bool
 }
 
@@ -54,17 +55,22 @@ func (g *RewindGuard) Answer(ctx context.Context, query url.Values) (datasafety.
 	if err := g.addFacts(ctx, &q); err != nil {
 		return datasafety.Verdict{}, err
 	}
-	if datasafety.Decide(q.Facts).Action == datasafety.Rewind {
+	// The next two checks need the primary and can only forbid a rewind, so each runs only while the facts so far allow one.
+	if q.allowsRewind() {
 		if err := g.addChecksums(ctx, &q); err != nil {
 			return datasafety.Verdict{}, err
 		}
 	}
-	if datasafety.Decide(q.Facts).Action == datasafety.Rewind {
+	if q.allowsRewind() {
 		if err := g.addComparison(ctx, &q); err != nil {
 			return datasafety.Verdict{}, err
 		}
 	}
-	if q.Occasion != datasafety.Cleanup && (q.Held || datasafety.LacksRows(q.PrimaryData)) {
+	// Record on disk that this node may have rows which the primary lacks, because a repair of the primary does not prove that
+	// they are back. Later questions get the record as the fact Held.
+	isAboutDataInUse := q.Occasion != datasafety.Cleanup
+	primaryMayLackRows := q.Held || datasafety.LacksRows(q.PrimaryData)
+	if isAboutDataInUse && primaryMayLackRows {
 		if err := markHeld(g.n); err != nil {
 			return datasafety.Verdict{}, err
 		}
@@ -72,6 +78,11 @@ func (g *RewindGuard) Answer(ctx context.Context, query url.Values) (datasafety.
 	return datasafety.Decide(q.Facts), nil
 }
 
+func (q launcherQuestion) allowsRewind() bool {
+	return datasafety.Decide(q.Facts).Action == datasafety.Rewind
+}
+
+// addFacts adds what etcd and this node's own files say.
 func (g *RewindGuard) addFacts(ctx context.Context, q *launcherQuestion) error {
 	l, err := g.n.Leadership(ctx)
 	if err != nil {
@@ -82,15 +93,19 @@ func (g *RewindGuard) addFacts(ctx context.Context, q *launcherQuestion) error {
 	if w.Data == nil || q.Primary == "" {
 		return errors.New("pgha does not know the primary yet")
 	}
-	known, err := fetch(ctx, g.n)
+	dataStates, err := fetch(ctx, g.n)
 	if err != nil {
 		return err
 	}
-	if !w.RestoreUnfinished() { // otherwise the record may describe the replaced files
-		q.PrimaryData = known[q.Primary]
+	if !w.RestoreUnfinished() { // during a restore, the stored state may describe the files that it replaces
+		q.PrimaryData = dataStates[q.Primary]
 	}
 	q.Held = isHeld(g.n)
-	if q.Occasion == datasafety.Diverged && q.isStandby && !q.Restored && q.end > q.fork {
+	// A standby writes no WAL of its own. If its WAL continues past the fork, and no restore has abandoned that part on purpose,
+	// it has replayed WAL that the primary has lost.
+	isDivergedStandby := q.Occasion == datasafety.Diverged && q.isStandby
+	hasWALPastFork := q.end > q.fork
+	if isDivergedStandby && hasWALPastFork && !q.Restored {
 		q.Ahead = pgdata.FindMismatch(g.n.Config.Postgres.DataDir, q.timeline, q.fork) == pgdata.Continues
 	}
 	return nil

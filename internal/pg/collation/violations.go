@@ -1,8 +1,10 @@
 package collation
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -14,46 +16,33 @@ import (
 // maxExamples limits the keys and rows listed in a Violation.
 const maxExamples = 5
 
+// uniqueViolation is the SQLSTATE of a duplicate key.
+const uniqueViolation = "23505"
+
 // findDuplicates describes the rows that prevent rebuilding a unique index. pgErr is PostgreSQL's error for the first conflict.
 func findDuplicates(ctx context.Context, conn *pgx.Conn, i Index, pgErr *pgconn.PgError) (*Violation, error) {
-	f := &Violation{
+	violation := &Violation{
 		Description: fmt.Sprintf("%s has conflicting rows that its index %s does not allow: %s",
 			i.Table, i.Name, strings.TrimSuffix(pgErr.Detail, ".")),
 		RowsSQL:       fmt.Sprintf("SELECT * FROM %s", i.Table),
 		collationOIDs: i.collationOIDs,
 	}
-	if pgErr.Code != "23505" { // exclusion constraint: only the two keys are known
-		return f, nil
+	if pgErr.Code != uniqueViolation { // an exclusion constraint, of which only the two keys in the error are known
+		return violation, nil
 	}
-	var keys []string
-	var where string
-	err := conn.QueryRow(ctx, `SELECT
-  array_agg('(' || pg_get_indexdef(i.indexrelid, k.n::int, false) || ')' || CASE WHEN k.o <> 0 THEN ' COLLATE ' || k.o::regcollation ELSE '' END ORDER BY k.n),
-  concat_ws(' AND ', pg_get_expr(i.indpred, i.indrelid), CASE WHEN coalesce((to_jsonb(i)->>'indnullsnotdistinct')::bool, false) THEN 'true'
-    ELSE string_agg('(' || pg_get_indexdef(i.indexrelid, k.n::int, false) || ') IS NOT NULL', ' AND ') END)
-FROM pg_index i CROSS JOIN LATERAL unnest(i.indcollation::oid[]) WITH ORDINALITY k(o, n) WHERE i.indexrelid = $1 GROUP BY i.indexrelid`, i.OID).Scan(&keys, &where)
+	key, err := readUniqueKey(ctx, conn, i)
 	if err != nil {
 		return nil, fmt.Errorf("look up the key of %s: %w", i.Name, err)
-	}
-	values := make([]string, len(keys))
-	for n, key := range keys {
-		values[n] = `quote_nullable((` + key + `)::text) COLLATE "C"`
 	}
 	if _, err := conn.Exec(ctx, disableIndexScansSQL); err != nil {
 		return nil, fmt.Errorf("check for duplicates in %s: %w", i.Table, err)
 	}
-	type duplicate struct {
-		Key, CTIDs   []string
-		Count, Total int
-	}
-	found, err := asowner.Read[duplicate](ctx, conn, i.Table, fmt.Sprintf(`SELECT ARRAY[%s] AS key, (array_agg(ctid::text))[1:%d] AS ctids,
-  count(*), count(*) OVER () AS total FROM ONLY %s WHERE %s GROUP BY %s HAVING count(*) > 1 LIMIT %[2]d`,
-		strings.Join(values, ", "), maxExamples, i.Table, where, strings.Join(keys, ", ")))
+	found, err := asowner.Read[duplicate](ctx, conn, i.Table, key.duplicatesSQL(i.Table))
 	if err != nil {
 		return nil, fmt.Errorf("check for duplicates in %s: %w", i.Table, err)
 	}
 	if len(found) == 0 { // just repaired, or not detectable by this query
-		return f, nil
+		return violation, nil
 	}
 	var ctids, examples []string
 	for _, d := range found {
@@ -63,9 +52,81 @@ FROM pg_index i CROSS JOIN LATERAL unnest(i.indcollation::oid[]) WITH ORDINALITY
 	if more := found[0].Total - len(found); more > 0 {
 		examples = append(examples, fmt.Sprintf("%d more", more))
 	}
-	f.Description = fmt.Sprintf("%s has duplicates that its index %s does not allow: %s", i.Table, i.Name, strings.Join(examples, ", "))
-	f.RowsSQL = fmt.Sprintf("SELECT ctid, * FROM %s WHERE ctid IN ('%s')", i.Table, strings.Join(ctids, "', '"))
-	return f, nil
+	violation.Description = fmt.Sprintf("%s has duplicates that its index %s does not allow: %s",
+		i.Table, i.Name, strings.Join(examples, ", "))
+	violation.RowsSQL = fmt.Sprintf("SELECT ctid, * FROM %s WHERE ctid IN ('%s')", i.Table, strings.Join(ctids, "', '"))
+	return violation, nil
+}
+
+// uniqueKey says, in SQL, what a unique index requires to be unique.
+type uniqueKey struct {
+	columns    []string // the expression of each key column, with the index's collation
+	conditions []string // a row can conflict only if it meets all of these
+}
+
+// keyColumnsSQL returns a row for each key column of the index $1. The last two values describe the whole index.
+// PostgreSQL 15 added indnullsnotdistinct; through to_jsonb, it is NULL on older versions instead of an error.
+const keyColumnsSQL = `
+SELECT pg_get_indexdef(i.indexrelid, col.number::int, false) AS expression,
+       coalesce(nullif(col.collation_oid, 0)::regcollation::text, '') AS collation_name,
+       coalesce(pg_get_expr(i.indpred, i.indrelid), '') AS predicate,
+       coalesce((to_jsonb(i)->>'indnullsnotdistinct')::bool, false) AS nulls_conflict
+FROM pg_index i, unnest(i.indcollation::oid[]) WITH ORDINALITY AS col(collation_oid, number)
+WHERE i.indexrelid = $1
+ORDER BY col.number`
+
+// keyColumn is a row of keyColumnsSQL.
+type keyColumn struct {
+	Expression    string
+	Collation     string // "" if the type has none
+	Predicate     string // "" unless the index is partial
+	NullsConflict bool   // NULLS NOT DISTINCT
+}
+
+func readUniqueKey(ctx context.Context, conn *pgx.Conn, i Index) (uniqueKey, error) {
+	rows, _ := conn.Query(ctx, keyColumnsSQL, i.OID)
+	columns, err := pgx.CollectRows(rows, pgx.RowToStructByPos[keyColumn]) // also returns the error of Query
+	if err != nil {
+		return uniqueKey{}, err
+	}
+	if len(columns) == 0 { // the index was dropped meanwhile
+		return uniqueKey{}, pgx.ErrNoRows
+	}
+	key := uniqueKey{conditions: []string{cmp.Or(columns[0].Predicate, "true")}}
+	for _, column := range columns {
+		expression := "(" + column.Expression + ")"
+		if !column.NullsConflict {
+			key.conditions = append(key.conditions, expression+" IS NOT NULL")
+		}
+		if column.Collation != "" {
+			expression += " COLLATE " + column.Collation
+		}
+		key.columns = append(key.columns, expression)
+	}
+	return key, nil
+}
+
+// duplicate is a key that several rows have.
+type duplicate struct {
+	Key   []string // an SQL literal for each column
+	CTIDs []string // of at most maxExamples rows
+	Count int      // of the rows with this key
+	Total int      // of the duplicate keys in the table
+}
+
+// duplicatesSQL returns a query for at most maxExamples duplicates in a table.
+func (k uniqueKey) duplicatesSQL(table string) string {
+	literals := make([]string, len(k.columns))
+	for n, column := range k.columns {
+		literals[n] = `quote_nullable((` + column + `)::text) COLLATE "C"` // the elements of an array need one collation
+	}
+	limit := strconv.Itoa(maxExamples)
+	return "SELECT ARRAY[" + strings.Join(literals, ", ") + "] AS key," +
+		" (array_agg(ctid::text))[1:" + limit + "] AS ctids, count(*), count(*) OVER () AS total" +
+		" FROM ONLY " + table +
+		" WHERE " + strings.Join(k.conditions, " AND ") +
+		" GROUP BY " + strings.Join(k.columns, ", ") +
+		" HAVING count(*) > 1 LIMIT " + limit
 }
 
 // checkConstraints finds rows that violate partition bounds or check constraints under the host's sort order.
