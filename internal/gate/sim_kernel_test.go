@@ -7,10 +7,10 @@ import (
 
 // fence is a host's kernel state: one set element with a timeout, and the wall-clock guard. It is independent of the processes.
 type fence struct {
-	mode             Mode // "" = no element
-	until            time.Duration
-	wall             int64
-	reset            bool
+	mode             Mode          // "" = no element
+	until            time.Duration // the element's timeout, in kernel time
+	wall             int64         // the deadline of the wall-clock guard
+	reset            bool          // a closed gate rejects clients instead of dropping their packets
 	requireHeartbeat bool
 }
 
@@ -22,8 +22,11 @@ func (h *host) isGateOpen() bool {
 	if k.requireHeartbeat && !h.hasHeartbeatLease() {
 		return false
 	}
-	now := h.clock()
-	return h.kernelTime() < k.until && (!h.w.disabled.enabled(guardWallDeadline) || now.Wall < k.wall)
+	checksWallClock := h.w.disabled.enabled(guardWallDeadline) // false only in a mutation test
+	if checksWallClock && h.clock().Wall >= k.wall {
+		return false
+	}
+	return h.kernelTime() < k.until
 }
 
 // openUntil returns the deadline that a new daemon reads from the kernel.
@@ -34,27 +37,28 @@ func (h *host) openUntil() Instant {
 	return Instant{}
 }
 
-// setFence applies w. read is when the timeout was computed, which may be long ago.
-func (h *host) setFence(w DesiredState, read time.Duration) error {
-	refused := h.w.now < h.kernelFailsUntil
-	if refused && (h.failsDaemonOnly || h.w.chance(500_000)) {
-		return errors.New("refused")
-	}
+// setFence writes want to the kernel. computedAt is when the daemon computed the timeout, which may be long ago.
+// During a kernel fault, the write is either refused, or takes effect although the daemon gets an error.
+func (h *host) setFence(want DesiredState, computedAt time.Duration) error {
+	const half = 500_000 // per million
 	var err error
-	if refused {
+	if hasKernelFault := h.w.now < h.kernelFailsUntil; hasKernelFault {
+		if h.failsDaemonOnly || h.w.chance(half) {
+			return errors.New("refused")
+		}
 		err = errors.New("no answer")
 	}
-	if w.Mode == ModeClosed {
-		h.kern = fence{reset: w.Reject}
+	if want.Mode == ModeClosed {
+		h.kern = fence{reset: want.Reject}
 		h.w.checkInvariants()
 		return err
 	}
-	left := (w.Until.Mono - read).Truncate(time.Millisecond)
+	left := (want.Until.Mono - computedAt).Truncate(time.Millisecond)
 	if left < 10*time.Millisecond {
 		h.kern = fence{reset: h.kern.reset}
 		return errors.New("the promise has run out")
 	}
-	h.kern = fence{mode: w.Mode, until: h.kernelTime() + left, wall: w.Until.Wall, requireHeartbeat: w.RequireHeartbeat}
+	h.kern = fence{mode: want.Mode, until: h.kernelTime() + left, wall: want.Until.Wall, requireHeartbeat: want.RequireHeartbeat}
 	h.w.checkInvariants()
 	return err
 }
@@ -111,18 +115,26 @@ func (w *world) checkTakeoverJustified(candidate *host) {
 			old = h
 		}
 	}
-	if e.rec.State == Closed || e.leader != old.name || old.activeFaults > 0 ||
-		!old.pgha.running() || old.pg.state != Primary || !old.pg.running() {
+	holdsLeaseAndKey := e.rec.State != Closed && e.leader == old.name
+	if !holdsLeaseAndKey || !old.isHealthyPrimary() {
 		return
 	}
-	// Fail if the owner had time to renew, or only ever lacked a quorum.
-	renewWindow := w.timers.SettleDelay*103/100 + 50*time.Millisecond
-	leaseWindow := e.rec.Promise() + 2*Margin(e.rec.Promise()) + 2*time.Second
 	healthyFor := w.now - max(old.lastFault, w.lastFlaky)
-	if healthyFor > renewWindow && w.now-w.lastQuorumLoss > renewWindow {
+	quorumFor := w.now - w.lastQuorumLoss
+	// A healthy owner with a quorum renews within SettleDelay. The allowance is for simulated clocks, which run up to 2% off, and latency.
+	renewWindow := w.timers.SettleDelay*103/100 + 50*time.Millisecond
+	if healthyFor > renewWindow && quorumFor > renewWindow {
 		w.fail("I2", "%s takes over from %s, which has been well for %s", candidate.name, old.name, healthyFor)
 	}
+	// If the owner has been healthy for well over a lease, only a loss of etcd's quorum can have kept it from renewing.
+	// That must not cause a failover either.
+	leaseWindow := e.rec.Promise() + 2*Margin(e.rec.Promise()) + 2*time.Second
 	if healthyFor > leaseWindow {
 		w.fail("I2", "%s takes over from %s, which only missed a majority", candidate.name, old.name)
 	}
+}
+
+func (h *host) isHealthyPrimary() bool {
+	runsPrimary := h.pg.state == Primary && h.pg.running()
+	return runsPrimary && h.pgha.running() && h.activeFaults == 0
 }
