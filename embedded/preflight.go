@@ -33,7 +33,7 @@ type startPlan struct {
 	memberID string            // hexadecimal; "" without data
 }
 
-// preflight rejects conditions that would make etcd exit, and decides how to start. It deletes no entry.
+// preflight rejects conditions that would make etcd exit, and decides how to start. It never deletes an entry of etcd's log.
 func preflight(ctx context.Context, cfg Config) (startPlan, error) {
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		return startPlan{}, fmt.Errorf("create etcd data directory: %w", err)
@@ -135,8 +135,10 @@ func checkSpace(cfg Config, hasData bool, rec *fatalRecord) error {
 			return fmt.Errorf("read free space of %s: %w", dir, err)
 		}
 		if free := st.Bavail * uint64(st.Bsize); free < need {
+			const mib = 1 << 20
+			needMiB := (need + mib - 1) / mib // rounded up
 			return fmt.Errorf("%w: %s has %d MiB free and etcd needs %d MiB to start; free up disk space and restart",
-				ErrDiskFull, dir, free>>20, (need+1<<20-1)>>20)
+				ErrDiskFull, dir, free/mib, needMiB)
 		}
 	}
 	return nil
@@ -158,17 +160,21 @@ func checkIdentity(cfg Config, hasData bool) error {
 	var id identity
 	err := fsx.ReadJSON(cfg.identityPath(), &id)
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && hasData:
+	case err == nil && id.Token == cfg.Token:
+		return nil
+	case !hasData: // a new member, for which any earlier file is replaced
+		return writeIdentity(cfg)
+	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%w: %s contains an etcd member that was not created by pgha (no %s); move it aside",
 			ErrOtherCluster, cfg.DataDir, filepath.Base(cfg.identityPath()))
-	case err != nil && hasData:
+	case err != nil:
 		return fmt.Errorf("read cluster identity in %s: %w", cfg.DataDir, err)
-	case err == nil && hasData && id.Token != cfg.Token:
-		return fmt.Errorf("%w: %s belongs to cluster %s, this node to cluster %s; move the directory aside",
-			ErrOtherCluster, cfg.DataDir, id.Token, cfg.Token)
-	case hasData || (err == nil && id.Token == cfg.Token):
-		return nil
 	}
+	return fmt.Errorf("%w: %s belongs to cluster %s, this node to cluster %s; move the directory aside",
+		ErrOtherCluster, cfg.DataDir, id.Token, cfg.Token)
+}
+
+func writeIdentity(cfg Config) error {
 	if err := fsx.WriteJSON(cfg.identityPath(), identity{Token: cfg.Token}, 0o600); err != nil {
 		return fmt.Errorf("write cluster identity in %s: %w", cfg.DataDir, err)
 	}

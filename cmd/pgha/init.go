@@ -131,10 +131,11 @@ Each token works once, until %s. The CA for clients (sslrootcert) is %s.
 		fmt.Fprintln(c.App.Writer, "Give applications one address, with which every driver follows a failover: pgha config set floating=IP\n"+
 			"In a cloud, use a load balancer instead: pgha help load-balancer")
 	}
+	isSameCluster := state.Restored && state.Adopted == "" // a copy made with --as adopts the restored data as a new cluster
 	switch {
-	case state.Restored && state.Adopted == "" && c.IsSet("store-time"):
+	case isSameCluster && c.IsSet("store-time"):
 		fmt.Fprintln(c.App.Writer, "A full backup to a new repository starts automatically. Save its recovery key: pgha backup key")
-	case state.Restored && state.Adopted == "":
+	case isSameCluster:
 		fmt.Fprintln(c.App.Writer, "A full backup to the same repository starts automatically: pgha backup")
 	case state.Backups:
 		fmt.Fprintln(c.App.Writer, "Backups to both nodes' disks start automatically when the second VM has joined: pgha backup")
@@ -143,8 +144,9 @@ Each token works once, until %s. The CA for clients (sslrootcert) is %s.
 	return nil
 }
 
-// hasOneAddress reports whether a new or restored cluster has a floating address or the name of a load balancer. state.SANs cannot
-// replace sanFlag, because it also has the host's own name.
-func hasOneAddress(s api.Status, state config.State, sanFlag bool) bool {
-	return sanFlag || len(s.Floating) > 0 || state.Settings != nil && len(state.Settings.SANs) > 0
+// hasOneAddress reports whether a new or restored cluster has a floating address or the name of a load balancer. Such a name comes
+// from --san or from the cluster's settings. state.SANs does not show it, because that list also has the host's own name.
+func hasOneAddress(s api.Status, state config.State, hasSANFlag bool) bool {
+	hasSANSetting := state.Settings != nil && len(state.Settings.SANs) > 0
+	return len(s.Floating) > 0 || hasSANFlag || hasSANSetting
 }

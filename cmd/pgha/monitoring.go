@@ -122,6 +122,8 @@ func printMonitoringSetup(w io.Writer, dir, installDir string, s metrics.ScrapeC
 	if err := t.Flush(); err != nil {
 		return fmt.Errorf("print: %w", err)
 	}
+	address := s.Targets[0].Address
+	port := address[strings.LastIndexByte(address, ':')+1:]
 	fmt.Fprintf(w, `
 1. Copy them to %[1]s where Prometheus runs, and let its user read them:
      chown -R prometheus: %[1]s
@@ -134,6 +136,6 @@ func printMonitoringSetup(w io.Writer, dir, installDir string, s metrics.ScrapeC
    The firewall allows the client networks (pgha config get clients). If Prometheus is in none:
      pgha firewall allow "tcp/%[3]s from ADDRESS # Prometheus"
 4. In Grafana: Dashboards, New, Import, dashboard.json.
-`, installDir, s.Cluster, s.Targets[0].Address[strings.LastIndexByte(s.Targets[0].Address, ':')+1:])
+`, installDir, s.Cluster, port)
 	return nil
 }

@@ -18,12 +18,15 @@ import (
 	"pgha/tests/kit/objectstore"
 )
 
-// The repository's access key was rotated after the recovery key was saved.
+// The repository's access key was rotated after the recovery key was saved. A restore with the old access key must ask for a valid
+// one, and a restore with the new one must reach the repository.
 func TestRestoreWithRotatedStoreKey(t *testing.T) {
 	// PostgreSQL's user cannot enter t.TempDir.
 	dir, err := os.MkdirTemp("", "pghalost")
 	must.Succeed(t, err)
 	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
+
+	// An empty S3 repository that accepts only the key "new".
 	cert, authority := objectstore.SelfSignedCert(t)
 	ca := filepath.Join(dir, "ca.pem")
 	must.Succeed(t, errors.Join(os.Chmod(dir, 0o755), os.WriteFile(ca, []byte(authority), 0o644)))
@@ -33,6 +36,7 @@ func TestRestoreWithRotatedStoreKey(t *testing.T) {
 	store := objectstore.New(t, objectstore.S3, "/acme/")
 	store.Serve(l, cert)
 	store.AcceptOnlyKey("new")
+
 	k := recoverybundle.RecoveryKey{Store: "s3://acme?region=here&style=path&endpoint=localhost:" + port + "&ca=" + ca, ClusterID: "ID",
 		Secrets: settings.Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{ID: "old", Secret: "secret"}},
 		State:   make([]byte, len(cluster.SealingKey{}))}
@@ -44,6 +48,7 @@ func TestRestoreWithRotatedStoreKey(t *testing.T) {
 		h.Paths, h.DryRun = config.Paths{Lib: dir, Run: filepath.Join(dir, id)}, true
 		k.Secrets.Key.ID = id
 		r := restoreRun{Setup: h.Setup, RestoreOptions: RestoreOptions{Key: k}}
-		h.expect(r.inspectRepository(t.Context(), config.Default()), want, "")
+		const noCalls = "" // the inspection changes nothing on the host
+		h.expect(r.inspectRepository(t.Context(), config.Default()), want, noCalls)
 	}
 }

@@ -25,7 +25,8 @@ func (m *Manager) connect(ctx context.Context, database string) (*pgx.Conn, erro
 
 // execAll runs statements in one transaction that does not wait for a standby.
 func execAll(ctx context.Context, c *pgx.Conn, sql []string) error {
-	_, err := c.Exec(ctx, "BEGIN; SET LOCAL synchronous_commit = local; "+sqladmin.DefaultSearchPath+strings.Join(sql, "; ")+"; COMMIT")
+	const begin = "BEGIN; SET LOCAL synchronous_commit = local; " + sqladmin.DefaultSearchPath
+	_, err := c.Exec(ctx, begin+strings.Join(sql, "; ")+"; COMMIT")
 	return err
 }
 

@@ -30,13 +30,13 @@ func TestFindToken(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	for name, c := range map[string][2]string{
+	for name, c := range map[string]struct{ text, wantErr string }{
 		"two": {two, "2 tokens"}, "none": {"see the wiki", "not a pgha token"}, "empty": {" \n", "empty"},
 		"cut off": {text[:len(text)-5], "incomplete or mistyped"}, "of a later pgha": {"pgha2_abcd", "version 2"},
 		"a book": {strings.Repeat("a ", 4*maxTokenLen), "too long"},
 	} {
-		if _, err := FindToken(c[0]); err == nil || !strings.Contains(err.Error(), c[1]) {
-			t.Errorf("%s: %v, want %q", name, err, c[1])
+		if _, err := FindToken(c.text); err == nil || !strings.Contains(err.Error(), c.wantErr) {
+			t.Errorf("%s: %v, want %q", name, err, c.wantErr)
 		}
 	}
 }

@@ -30,13 +30,11 @@ func TestClusterFile(t *testing.T) {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 	if plain.BootstrapNode().Name != "n1" {
-		t.Errorf("%s begins", plain.BootstrapNode().Name)
+		t.Errorf("the bootstrap node is %s, want n1", plain.BootstrapNode().Name)
 	}
 	// A byte order mark, CRLF and alternative spellings do not change the result.
-	handEdited := "\ufeff" +
-		strings.ReplaceAll(strings.NewReplacer("n1", "N1.Example.COM", "n2", `"n2"`, "witness",
-			"Witness", "10.0.0.12", "::ffff:10.0.0.12").Replace(clusterFile),
-			"\n", "\r\n")
+	respell := strings.NewReplacer("n1", "N1.Example.COM", "n2", `"n2"`, "witness", "Witness", "10.0.0.12", "::ffff:10.0.0.12")
+	handEdited := "\ufeff" + strings.ReplaceAll(respell.Replace(clusterFile), "\n", "\r\n")
 	if got, err := ParseClusterFile("cluster.yml", []byte(handEdited)); err != nil || got.Topology() != plain.Topology() {
 		t.Errorf("%s, want %s: %v", got.Topology(), plain.Topology(), err)
 	}
@@ -49,14 +47,14 @@ func TestClusterFileErrors(t *testing.T) {
 		"two clusters":           {clusterFile + "cluster: other\n", `cluster.yml:6: key "cluster"`},
 		"an unknown key":         {clusterFile + "secret: x\n", `cluster.yml:6: key "secret": there is no such key`},
 		"an unknown setting":     {clusterFile + "settings: {client: [10.0.0.0/16]}\n", "there is no such key"},
-		"a value that is none":   {clusterFile + "settings: {clients: [everybody]}\n", `"everybody" is not a network`},
+		"an invalid value":       {clusterFile + "settings: {clients: [everybody]}\n", `"everybody" is not a network`},
 		"a node's own settings":  {clusterFile + "settings: {nodes: {n1: {memory: 4GB}}}\n", "pgha config set --node"},
 		"a typo in braces":       {strings.Replace(clusterFile, "role", "rol", 1), `:5: key "nodes.rol": there is no such key`},
 		"a typo in a block list": {"nodes:\n- name: n1\n- name: w\n  rol: witness\n", `:4: key "nodes.rol"`},
 		"two address families":   {strings.Replace(clusterFile, "10.0.0.12", "'fd00::12'", 1), "mix IPv4 and IPv6"},
 		"one node":               {"nodes: [{name: n1, address: 10.0.0.11}]\n", "pgha init"},
 		"witnesses alone":        {strings.ReplaceAll(clusterFile, "}", ", role: witness}"), "role"},
-		"a role that is none":    {strings.Replace(clusterFile, "witness", "arbiter", 1), `"arbiter": use data or witness`},
+		"an unknown role":        {strings.Replace(clusterFile, "witness", "arbiter", 1), `"arbiter": use data or witness`},
 		"a name for an address":  {strings.Replace(clusterFile, "10.0.0.12", "n2.example.com", 1), "specify the IP address"},
 		"an address with a zero": {strings.Replace(clusterFile, "10.0.0.12", "10.0.0.012", 1), "specify the IP address"},
 		"one address twice":      {strings.Replace(clusterFile, "10.0.0.12", "10.0.0.11", 1), "n1 at 10.0.0.11 and n2 at 10.0.0.11"},

@@ -16,7 +16,7 @@ type setting struct {
 	separator string // between list items on the command line
 	get       func(cluster.Settings) []string
 	set       func(*cluster.Settings, []string) error
-	isRecent  func(value string) bool // set if an older version lacks some values
+	isRecent  func(value string) bool // reports whether an older pgha lacks the value; nil if it knows all values
 }
 
 // single defines a setting with one value. parse gets "" for the default.
@@ -93,7 +93,10 @@ func (s setting) required(reason string) setting {
 func (s setting) needsOneVersion(values ...string) setting {
 	defaults := s.get(cluster.Settings{})
 	s.isRecent = func(v string) bool {
-		return slices.Contains(values, v) || len(values) == 0 && !slices.Contains(defaults, v)
+		if len(values) == 0 {
+			return !slices.Contains(defaults, v)
+		}
+		return slices.Contains(values, v)
 	}
 	return s
 }

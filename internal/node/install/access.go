@@ -76,29 +76,31 @@ type deviations struct {
 func (r accessRule) compare(have fileAttrs) deviations {
 	perm := have.mode.Perm()
 	wrongGroup := have.gid != r.gid
+	// granted is the access of all users but the owner. Root's group is trusted like root.
 	granted := perm & otherBits
 	if have.gid != rootGID {
 		granted |= perm & groupBits
 	}
 	excess := granted &^ r.mode
+	// exposed is the access that the rule does not intend: excess bits, and all that a wrong group may do.
 	exposed := excess
 	if wrongGroup {
 		exposed |= granted & groupBits
 	}
 	return deviations{
-		wrongType:      r.dir && !have.mode.IsDir() || !r.dir && !have.mode.IsRegular(),
+		wrongType:      (r.dir && !have.mode.IsDir()) || (!r.dir && !have.mode.IsRegular()),
 		wrongOwner:     have.uid != r.uid,
 		modeTooWide:    excess != 0,
 		openToOthers:   exposed != 0,
 		othersCanWrite: exposed&(groupWrite|otherWrite) != 0,
 		involvesGroup:  wrongGroup || perm&groupBits != 0,
-		tooStrict:      r.needs&^perm != 0 || wrongGroup && r.needs&groupBits != 0,
+		tooStrict:      r.needs&^perm != 0 || (wrongGroup && r.needs&groupBits != 0),
 	}
 }
 
 func (r accessRule) isPublic() bool { return r.mode&otherRead != 0 }
 
-// decideAccess compares a path's attributes with its rule. The text describes the violation, and continues the path.
+// decideAccess compares a path's attributes with its rule. The text describes the violation, in words that follow the path.
 func decideAccess(want accessRule, have fileAttrs) (accessAction, string) {
 	d := want.compare(have)
 	perm := have.mode.Perm()
@@ -106,7 +108,7 @@ func decideAccess(want accessRule, have fileAttrs) (accessAction, string) {
 	wasReadable := fmt.Sprintf("could be read by others (mode %04o, group %d)", perm, have.gid)
 	neverRefused := want.dir || want.alwaysRepair
 	switch {
-	case d.wrongType && want.alwaysRepair:
+	case d.wrongType && want.alwaysRepair: // chmod cannot repair a type, and such a path never stops the daemon
 		return accessOK, ""
 	case d.wrongType:
 		return accessReplace, "is a " + fileKind(have.mode)
@@ -122,7 +124,7 @@ func decideAccess(want accessRule, have fileAttrs) (accessAction, string) {
 		return accessRefuse, fmt.Sprintf("can be read by others (mode %04o)", perm)
 	case d.openToOthers && want.sensitivity == holdsPassword:
 		return accessRepair, wasReadable + ", who may know the password in it: run pgha rotate passwords"
-	case d.tooStrict, d.involvesGroup && want.sensitivity == holdsKey: // package pki accepts no deviation
+	case d.tooStrict, d.involvesGroup && want.sensitivity == holdsKey: // package pki refuses a key with any group access
 		return accessRepair, found
 	case d.openToOthers && !want.isPublic():
 		return accessRepair, wasReadable

@@ -117,8 +117,10 @@ func (a *Adoption) apply(ctx context.Context) error {
 		return err
 	}
 	changes := append(patroni.RoleSQL(), patroni.MarkGrantsCheckedSQL) // the existing grants are not pgha's
+	// After the changes, list how the roles still differ from what pgha needs. A query must return each row as an array.
 	var drift []string
-	err := a.server.run(ctx, changes, listQuery("SELECT ARRAY[d] FROM ("+patroni.RoleDriftSQL()+") AS q (d)", &drift))
+	driftSQL := "SELECT ARRAY[d] FROM (" + patroni.RoleDriftSQL() + ") AS q (d)"
+	err := a.server.run(ctx, changes, listQuery(driftSQL, &drift))
 	if err != nil {
 		return fmt.Errorf("create database roles: %w", err)
 	}

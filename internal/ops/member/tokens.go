@@ -50,11 +50,13 @@ func (m *Manager) newToken(ctx context.Context, req api.TokenRequest, actor stri
 	// Only data nodes can sign certificates. This node comes first.
 	addrs := []string{}
 	for _, member := range members {
-		switch {
-		case member.Role != cluster.RoleData || member.State != cluster.StateMember || member.Name == req.Replaces:
-		case member.Name == m.n.Config.Name:
+		isDataMember := member.Role == cluster.RoleData && member.State == cluster.StateMember
+		if !isDataMember || member.Name == req.Replaces {
+			continue
+		}
+		if member.Name == m.n.Config.Name {
 			addrs = append([]string{member.APIAddr()}, addrs...)
-		default:
+		} else {
 			addrs = append(addrs, member.APIAddr())
 		}
 	}
@@ -64,7 +66,7 @@ func (m *Manager) newToken(ctx context.Context, req api.TokenRequest, actor stri
 	spec := cluster.TokenSpec{Role: req.Role, Name: req.Name, TTL: req.TTL, Uses: req.Uses, Replaces: req.Replaces}
 	w := m.n.World()
 	spec.Site = cmp.Or(req.Site, w.SiteOf(req.Replaces), w.Settings.ActiveSite())
-	if spec.Site != cluster.DefaultSite {
+	if spec.Site != cluster.DefaultSite { // an older pgha may not know sites
 		if err := node.RequireOneVersion(members); err != nil {
 			return api.TokenAnswer{}, err
 		}
@@ -107,7 +109,8 @@ func (m *Manager) serveRevoke(w http.ResponseWriter, r *http.Request) {
 
 const tokenPurgeInterval = 10 * time.Minute
 
-// purgeTokens deletes old tokens. A token from a fast clock would otherwise become valid when its date comes.
+// purgeTokens deletes expired tokens, and those that a fast clock has dated far ahead, which would become valid on that date.
+// It does nothing while the nodes disagree about the time.
 func (m *Manager) purgeTokens(ctx context.Context) error {
 	store, err := m.n.Store()
 	if err != nil || !m.n.IsTimeAgreed() {

@@ -66,7 +66,8 @@ const maxSkippedBytes = 1000
 
 var patchName = regexp.MustCompile(`[\w.]+`)
 
-// SkippedPatches returns the optional patches that did not fit at Patroni's last start. The user postgres controls socketDir.
+// SkippedPatches returns the optional patches that did not fit at Patroni's last start.
+// The user postgres can write to socketDir, so the file is not trusted: its size is limited, and only names are taken from it.
 func SkippedPatches(socketDir string) []string {
 	f, err := fsx.Open(filepath.Join(socketDir, "patroni-skipped"))
 	if err != nil {

@@ -18,7 +18,8 @@ func decideInterrupted(req request, id string) step {
 		return stepDone
 	case req.paused || req.nodeRemoved || slices.ContainsFunc(req.unreachable, req.Current.needs):
 		return ""
-	case req.Current.Phase == phaseStopReplicas: // the primary may have served for days since the operator agreed to lose commits
+	case req.Current.Phase == phaseStopReplicas:
+		// The outage has not begun, so the primary may have served for days since the operator agreed to lose commits.
 		return stepAbort
 	}
 	return stepResume
@@ -50,7 +51,8 @@ func (c *coordinator) resume(ctx context.Context, run *ops.Run, op operation) (n
 		return none, errors.New("the restore was ended by another command: see pgha events")
 	case stepAbort:
 		reason := "the restore was interrupted before its outage, and is rolled back: to start it again: " + req.Current.resumeCommand()
-		return none, errors.Join(errors.New(reason), c.abort(ctx, run, false))
+		const nodeRemoved = false // decideInterrupted takes no step after a removal
+		return none, errors.Join(errors.New(reason), c.abort(ctx, run, nodeRemoved))
 	case stepResume:
 		c.n.Event(api.EventRecovery, "", api.ActorPgha, "%s was interrupted, and is resumed", *req.Current)
 		return c.runPhases(ctx, run)
