@@ -287,7 +287,7 @@ func (e *etcd) checkWrite(h *host, op Op) {
 	case Release:
 		w.counts.releases++
 		if h.isGateOpen() {
-			w.fail("I1", "%s says that its gate is shut, and it is open", h.name)
+			w.fail(invariantOneWriter, "%s says that its gate is shut, and it is open", h.name)
 		}
 	}
 	e.countLosslessTakeover(h, op)
@@ -297,18 +297,18 @@ func (e *etcd) checkWrite(h *host, op Op) {
 	e.checkSite(h)
 	for _, o := range w.data {
 		if o != h && o.kern.mode == ModeOwner && o.isGateOpen() {
-			w.fail("I1", "%s becomes the owner while clients still pass to %s", h.name, o.name)
+			w.fail(invariantOneWriter, "%s becomes the owner while clients still pass to %s", h.name, o.name)
 		}
 	}
 	if op.TakeLeader != 0 {
 		if e.leader != "" && e.leader != e.rec.Owner && e.leader != h.name {
-			w.fail("I4", "%s takes the leader key from %s, which is not the owner %s", h.name, e.leader, e.rec.Owner)
+			w.fail(invariantLeaderIsOwner, "%s takes the leader key from %s, which is not the owner %s", h.name, e.leader, e.rec.Owner)
 		}
 		if op.TakeLeader != e.members[h.id].lease {
-			w.fail("I4", "%s takes the leader key on a session that is not its Patroni's", h.name)
+			w.fail(invariantLeaderIsOwner, "%s takes the leader key on a session that is not its Patroni's", h.name)
 		}
 	} else if e.leader != h.name {
-		w.fail("I4", "%s becomes the owner while the leader key names %q", h.name, e.leader)
+		w.fail(invariantLeaderIsOwner, "%s becomes the owner while the leader key names %q", h.name, e.leader)
 	}
 	if op.Kind == Takeover {
 		w.checkTakeoverJustified(h)
@@ -318,7 +318,7 @@ func (e *etcd) checkWrite(h *host, op Op) {
 	}
 	// An unelected primary must not cause the loss of commits that the last open owner acknowledged.
 	if b := w.lastAcked; b != nil && h.pg.state == Primary && !h.pg.hasWAL(b, b.acked) {
-		w.fail("I3", "%s becomes the owner as a primary and lacks what was acknowledged last", h.name)
+		w.fail(invariantNoLostCommit, "%s becomes the owner as a primary and lacks what was acknowledged last", h.name)
 	}
 }
 

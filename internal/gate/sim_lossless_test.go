@@ -113,10 +113,10 @@ func (p *patroni) loadConfig(s snapshot) {
 func (w *world) checkLatePromotion(h *host) {
 	w.counts.latePromotions++
 	if h.admittedIncarnation != h.pg.incarnation {
-		w.fail("I3", "the late promotion of %s was not admitted", h.name)
+		w.fail(invariantNoLostCommit, "the late promotion of %s was not admitted", h.name)
 	}
 	if h.isGateOpen() {
-		w.fail("I3", "the late promotion of %s is not fenced", h.name)
+		w.fail(invariantNoLostCommit, "the late promotion of %s is not fenced", h.name)
 	}
 }
 
@@ -133,11 +133,12 @@ func (w *world) isUnapprovedPrimary(h *host) bool {
 // Nor may a later promotion take the timeline of the returned primary.
 func (w *world) checkTimelineIsNew(h *host, b *branch) {
 	if r := w.etcd.rec; b.returns > 0 && r != nil && r.Owner == h.name && r.Acked.Timeline == b.timeline {
-		w.fail("I7", "%s takes timeline %d, on which commits were acknowledged", h.name, b.timeline)
+		w.fail(invariantUniqueTimeline, "%s takes timeline %d, on which commits were acknowledged", h.name, b.timeline)
 	}
 	for _, other := range w.branches {
 		if other.timeline == b.timeline && other.knownReturns() != b.knownReturns() {
-			w.fail("I7", "%s takes timeline %d, which a promotion on the other side of a return has taken", h.name, b.timeline)
+			w.fail(invariantUniqueTimeline, "%s takes timeline %d, which a promotion on the other side of a return has taken",
+				h.name, b.timeline)
 		}
 	}
 }

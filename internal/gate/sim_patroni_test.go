@@ -233,7 +233,7 @@ func (p *patroni) prePromote(until time.Duration) {
 		p.h.admittedIncarnation = p.h.pg.incarnation
 		w.logf(p.h, "ADMITTED")
 		if e.rec == nil || e.rec.Owner != p.h.name {
-			w.fail("I4", "%s is admitted while the record does not name it", p.h.name)
+			w.fail(invariantLeaderIsOwner, "%s is admitted while the record does not name it", p.h.name)
 		}
 		d.step(atAdmit, func() {
 			p.after(0, func() {
@@ -255,7 +255,7 @@ func (p *patroni) prePromote(until time.Duration) {
 func (p *patroni) promote() {
 	w, e := p.h.w, p.h.store
 	if !w.disabled.enabled(guardAdmission) && (e.rec == nil || e.rec.Owner != p.h.name) {
-		w.fail("I4", "%s promotes while the record does not name it", p.h.name)
+		w.fail(invariantLeaderIsOwner, "%s promotes while the record does not name it", p.h.name)
 	}
 	// pg_ctl promote has been issued and cannot be cancelled.
 	took := w.between(2*time.Millisecond, 250*time.Millisecond)

@@ -112,9 +112,9 @@ func (w *world) isMoving() bool {
 func (e *etcd) checkSite(h *host) {
 	switch {
 	case e != e.w.etcd:
-		e.w.fail("I1", "%s becomes the owner in a replaced generation", h.name)
+		e.w.fail(invariantOneWriter, "%s becomes the owner in a replaced generation", h.name)
 	case e.remote[h.id] && !(e.synchronous && e.sync.allowsPromotion(h.name)):
-		e.w.fail("I4", "%s becomes the owner outside the active site", h.name)
+		e.w.fail(invariantLeaderIsOwner, "%s becomes the owner outside the active site", h.name)
 	}
 }
 

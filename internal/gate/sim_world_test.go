@@ -154,6 +154,28 @@ func (w *world) run(end time.Duration) {
 	}
 }
 
+// The invariants that the simulation checks. The message of a violation starts with the label, such as "I1".
+const (
+	// Clients reach at most one writable PostgreSQL, and a former primary acknowledges no write once its successor takes writes.
+	// The write lease changes hands only while the other owner's gate is closed, and never in a replaced generation.
+	invariantOneWriter = "I1"
+	// No node takes over from a healthy primary, even after etcd has lost its quorum for a while.
+	invariantNoNeedlessFailover = "I2"
+	// With synchronous replication, a new primary has every acknowledged commit. In any mode, a primary that was not elected
+	// must have the last acknowledged commit to get the write lease. A promotion that ends too late serves no client.
+	invariantNoLostCommit = "I3"
+	// Only the owner of the write lease is promoted. A new owner is in the active site, and has Patroni's leader key or takes it
+	// from the former owner.
+	invariantLeaderIsOwner = "I4"
+	// The cluster is healthy again within recoveryTimeout after the last fault.
+	invariantRecovery = "I5"
+	// A gate that was opened for a replica never lets clients reach a writable PostgreSQL.
+	invariantReplicaGate = "I6"
+	// After the last primary has returned, a promotion reuses neither its timeline nor that of a promotion from before the return.
+	invariantUniqueTimeline = "I7"
+)
+
+// fail records the violation of an invariant, which ends the run. Only the first violation is kept.
 func (w *world) fail(invariant, format string, args ...any) {
 	if w.violation == "" {
 		w.violation = invariant + ": " + fmt.Sprintf(format, args...)
