@@ -66,7 +66,8 @@ var (
 
 func noRecords() []Record { return nil }
 
-// auditReaders returns a reader for each log with audit records. It changes daemon, the reader of pgha's own log, into one of them.
+// auditReaders returns a reader for each log with audit records. The first is daemon, the reader of pgha's own log, which it modifies
+// to pass its records through auditChanges.
 func (f Files) auditReaders(daemon *logReader) []*logReader {
 	parse := daemon.feed
 	daemon.feed = func(line []byte) []Record { return auditChanges(parse(line)) }
@@ -148,18 +149,21 @@ func parsePoolerLogin(line []byte) []Record {
 	database, user := m[2], m[3]
 	source, message := m[4], m[5]
 	r := Record{Time: at, Component: Audit, Fields: map[string]any{FieldDatabase: database, FieldUser: user, fieldSource: source}}
+	// PgBouncer writes DATABASE/USER@SOURCE without quotes, and the source is a loopback address. A second one may be part of a name.
 	nameImitatesSource := bytes.Count(line, []byte("@127.0.0.")) > 1
+	// PgBouncer writes (nodb) until the client has named a database, and (nouser) until it has found the client's user.
 	awaitsUserLookup := user == "(nouser)" && database != "(nodb)"
+	hasClientLeft := strings.HasPrefix(message, "closing because: client ")
 	reason, isError := strings.CutPrefix(message, "pooler error: ")
 	switch {
 	case nameImitatesSource: // the line can be split in several ways, so no field is certain
 		r.Level, r.Msg = slog.LevelWarn, m[0]
 		r.Fields = map[string]any{FieldEvent: eventUnclear, FieldClient: "unknown", FieldUser: "", FieldDatabase: ""}
-	case awaitsUserLookup && strings.HasPrefix(message, "closing because: client "):
+	case awaitsUserLookup && hasClientLeft:
 		r.Level, r.Msg, r.Fields[FieldEvent] = slog.LevelWarn, "the client left before the pooler could look up its user", eventFailed
 	case isError && refusalPattern.MatchString(reason):
 		r.Level, r.Msg, r.Fields[FieldEvent] = slog.LevelWarn, reason, eventFailed
-	case strings.HasPrefix(message, "login attempt: ") && !slices.Contains(ownUsers, user):
+	case strings.HasPrefix(message, "login attempt: ") && !slices.Contains(ownUsers, user): // logged before the password is checked
 		r.Msg, r.Fields[FieldEvent] = "at the pooler, unless a failure follows", eventLogin
 	default:
 		return nil
@@ -184,7 +188,8 @@ type knownClient struct {
 }
 
 // forgetUnused deletes the routes and sessions that none of the last MaxLines records has used. The logs do not record the end of a
-// session, so a trail that follows them would otherwise grow forever. A new trail would not know older clients either.
+// session, so a trail that follows them would otherwise grow forever. The limit is MaxLines because a command that starts
+// now reads no more lines of a log than that, and would not know the clients of older sessions either.
 func (t *AuditTrail) forgetUnused() {
 	isUnused := func(_ string, c knownClient) bool { return t.added-c.lastUse > MaxLines }
 	maps.DeleteFunc(t.routes, isUnused)
@@ -263,7 +268,7 @@ func (t *AuditTrail) clientBehind(conn connection, at time.Time) string {
 		return route.name
 	}
 	mayBeHAProxy := conn.isToPooler || slices.Contains(t.Proxies, conn.host)
-	if mayBeHAProxy {
+	if mayBeHAProxy { // without a route, a client on that host looks the same as one that its HAProxy has forwarded
 		return "on or through " + conn.host
 	}
 	return cmp.Or(conn.host, localClient)

@@ -26,7 +26,7 @@ func NewRewindGuard(n *node.Node) *RewindGuard { return &RewindGuard{n: n} }
 // launcherQuestion is the query of assets/launcher/pgha_keep.py. The launcher of pgha 0.5.0 sends none.
 type launcherQuestion struct {
 	datasafety.Facts
-	timeline  uint32
+	timeline  uint32 // of the local WAL
 	fork      uint64 // the position at which the primary's history leaves the local WAL; 0 if unknown
 	end       uint64 // of the local WAL; 0 if unknown
 	isStandby bool
@@ -66,9 +66,10 @@ func (g *RewindGuard) Answer(ctx context.Context, query url.Values) (datasafety.
 			return datasafety.Verdict{}, err
 		}
 	}
-	// Record on disk that this node may have rows which the primary lacks, because a repair of the primary does not prove that
-	// they are back. Later questions get the record as the fact Held.
-	isAboutDataInUse := q.Occasion != datasafety.Cleanup
+	// If the primary has lost rows, this node may have their only copy. A repair makes the primary look healthy again without proving
+	// that it has regained the rows, so markHeld records the doubt on disk, and later questions read it as the fact Held.
+	// Held is also true if that record is unreadable; markHeld then writes it again.
+	isAboutDataInUse := q.Occasion != datasafety.Cleanup // a cleanup asks about an earlier copy beside the data directory
 	primaryMayLackRows := q.Held || datasafety.LacksRows(q.PrimaryData)
 	if isAboutDataInUse && primaryMayLackRows {
 		if err := markHeld(g.n); err != nil {

@@ -13,10 +13,15 @@ import (
 	"pgha/internal/node"
 )
 
-// decideMove returns the reason to refuse a site move to this node, or "".
+// decideMove returns the reason to refuse a site move to this node, or "". A move is planned if the primary answers, and else forced.
+//
+// A planned move can wait until a restore or a major upgrade has finished. A forced move cannot, so it is refused only during the
+// phases in which they keep the database from serving clients.
 func decideMove(o moveObservation) string {
 	w, local := o.world, o.localPostgres()
 	postgresAnswers := local.Role != ""
+	restoreForbidsMove := w.RestoreHoldsClients() || (o.isPlanned() && w.RestoreUnfinished())
+	upgradeForbidsMove := w.MajorUpgradeHoldsClients() || (o.isPlanned() && w.MajorUpgradeUnfinished())
 	switch {
 	case o.outOfService != "":
 		return o.outOfService
@@ -24,11 +29,12 @@ func decideMove(o moveObservation) string {
 		return "the cluster has only one site: add a node in another with pgha token create --site NAME"
 	case o.from == o.self.SiteName():
 		return fmt.Sprintf("site %s is active already (pgha status): to move to another site, run the command on a data node there", o.from)
-	case w.RestoreHoldsClients() || (o.isPlanned() && w.RestoreUnfinished()):
+	case restoreForbidsMove:
 		return w.Restoring.What + " has not finished: finish it first (pgha status)"
-	case w.MajorUpgradeHoldsClients() || (o.isPlanned() && w.MajorUpgradeUnfinished()):
+	case upgradeForbidsMove:
 		return "a major upgrade is in progress, or can still be rolled back: finish it first (pgha status)"
-	case !postgresAnswers && o.isPlanned(): // a forced move goes on: after a boot, PostgreSQL waits for the etcd that it brings back
+	case !postgresAnswers && o.isPlanned():
+		// A forced move is not refused for this: after a boot, PostgreSQL waits for an etcd quorum, which only the move restores.
 		return "PostgreSQL on this node is not a running replica" + api.Paren(cmp.Or(local.Failure, local.State)) +
 			": a rewind or a new copy ends without help; repeat when pgha status shows this node as a replica"
 	case !postgresAnswers && o.databaseProblem != "":
@@ -87,8 +93,11 @@ func decideForcedMove(o moveObservation) string {
 		return refusal
 	}
 	oldMember := findMemberWithoutGenerationRule(o.world.Members)
+	// etcd's voters are in the active site. If an unfinished move has taken the primary to another site but left the voters behind,
+	// a quorum does not show that the primary's site is running.
+	oldSiteHasQuorum := anyMemberHasQuorum(o) && o.from == o.world.Settings.ActiveSite()
 	switch {
-	case anyMemberHasQuorum(o) && o.from == o.world.Settings.ActiveSite():
+	case oldSiteHasQuorum:
 		return fmt.Sprintf("site %s still has an etcd quorum, so its primary may be running: repair the link to it, "+
 			"or stop its nodes and repeat", o.from)
 	case oldMember != nil:

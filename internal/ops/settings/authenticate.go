@@ -32,8 +32,10 @@ func (m *Manager) Authenticate(ctx context.Context, w node.World) error {
 	if !before.Enforced {
 		toImport = patroni.ParametersToImport(w.View.Config, patroniConfig)
 	}
+	// Nothing is left to sign or to import, according to a read of etcd in this pass. That completes stage 2.
 	isSettled := w.ViewFresh && w.SettingsSigned && len(toImport) == 0
 
+	// The trust is what this node believes regardless of etcd: whether it enforces signatures (stage 3), and the data nodes' addresses.
 	stated := m.statedAddresses()
 	trust := decideTrust(before, w.Members, stated, isSettled)
 	m.n.SetTrust(trust)
@@ -46,7 +48,8 @@ func (m *Manager) Authenticate(ctx context.Context, w node.World) error {
 	}
 
 	isPastFirstStage := trust.Enforced || findSigningSupport(w.Members, stated) == allNodesSign
-	if isPastFirstStage && !isSettled && m.n.HoldsLeaderKey(w.View) {
+	needsSigning := isPastFirstStage && !isSettled // the first signature in stage 2, or the undoing of an unsigned change in stage 3
+	if needsSigning && m.n.HoldsLeaderKey(w.View) {
 		return m.sign(ctx, w, toImport)
 	}
 	if w.SettingsRejected {
@@ -60,7 +63,8 @@ func (m *Manager) Authenticate(ctx context.Context, w node.World) error {
 	return nil
 }
 
-// statedAddresses returns the result of [node.Peers.StatedAddresses] and this node's own address.
+// statedAddresses returns the address that each data node, including this one, has reported for itself without going through etcd.
+// A node that has not answered has no entry. A node whose version does not sign the settings has the zero address.
 func (m *Manager) statedAddresses() map[string]netip.Addr {
 	stated := map[string]netip.Addr{}
 	maps.Copy(stated, m.n.Peers.StatedAddresses())

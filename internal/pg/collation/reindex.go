@@ -49,6 +49,7 @@ func Prepare(ctx context.Context, conn *pgx.Conn) error {
 	return nil
 }
 
+// disableIndexScansSQL makes queries read the tables, because an index that was built under another sort order may miss rows.
 const disableIndexScansSQL = "SET enable_indexscan = off; SET enable_indexonlyscan = off; SET enable_bitmapscan = off"
 
 // Reindexer rebuilds the indexes of a database.

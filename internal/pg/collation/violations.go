@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -34,7 +33,7 @@ func findDuplicates(ctx context.Context, conn *pgx.Conn, i Index, pgErr *pgconn.
 	if err != nil {
 		return nil, fmt.Errorf("look up the key of %s: %w", i.Name, err)
 	}
-	if _, err := conn.Exec(ctx, disableIndexScansSQL); err != nil {
+	if _, err := conn.Exec(ctx, disableIndexScansSQL); err != nil { // the index has the old sort order, and may miss the duplicates
 		return nil, fmt.Errorf("check for duplicates in %s: %w", i.Table, err)
 	}
 	found, err := asowner.Read[duplicate](ctx, conn, i.Table, key.duplicatesSQL(i.Table))
@@ -83,6 +82,7 @@ type keyColumn struct {
 	NullsConflict bool   // NULLS NOT DISTINCT
 }
 
+// readUniqueKey reads the key of a unique index from the catalog.
 func readUniqueKey(ctx context.Context, conn *pgx.Conn, i Index) (uniqueKey, error) {
 	rows, _ := conn.Query(ctx, keyColumnsSQL, i.OID)
 	columns, err := pgx.CollectRows(rows, pgx.RowToStructByPos[keyColumn]) // also returns the error of Query
@@ -92,7 +92,8 @@ func readUniqueKey(ctx context.Context, conn *pgx.Conn, i Index) (uniqueKey, err
 	if len(columns) == 0 { // the index was dropped meanwhile
 		return uniqueKey{}, pgx.ErrNoRows
 	}
-	key := uniqueKey{conditions: []string{cmp.Or(columns[0].Predicate, "true")}}
+	isIndexed := cmp.Or(columns[0].Predicate, "true") // an index that is not partial covers all rows
+	key := uniqueKey{conditions: []string{isIndexed}}
 	for _, column := range columns {
 		expression := "(" + column.Expression + ")"
 		if !column.NullsConflict {
@@ -114,24 +115,33 @@ type duplicate struct {
 	Total int      // of the duplicate keys in the table
 }
 
+// duplicatesFormat is a query that groups the rows of a table by a key, and returns a [duplicate] for each group of several rows.
+const duplicatesFormat = `
+SELECT ARRAY[%s] AS key,
+       (array_agg(ctid::text))[1:%d] AS ctids,
+       count(*),
+       count(*) OVER () AS total
+FROM ONLY %s
+WHERE %s
+GROUP BY %s
+HAVING count(*) > 1
+LIMIT %d`
+
 // duplicatesSQL returns a query for at most maxExamples duplicates in a table.
 func (k uniqueKey) duplicatesSQL(table string) string {
 	literals := make([]string, len(k.columns))
 	for n, column := range k.columns {
 		literals[n] = `quote_nullable((` + column + `)::text) COLLATE "C"` // the elements of an array need one collation
 	}
-	limit := strconv.Itoa(maxExamples)
-	return "SELECT ARRAY[" + strings.Join(literals, ", ") + "] AS key," +
-		" (array_agg(ctid::text))[1:" + limit + "] AS ctids, count(*), count(*) OVER () AS total" +
-		" FROM ONLY " + table +
-		" WHERE " + strings.Join(k.conditions, " AND ") +
-		" GROUP BY " + strings.Join(k.columns, ", ") +
-		" HAVING count(*) > 1 LIMIT " + limit
+	key := strings.Join(literals, ", ")
+	where := strings.Join(k.conditions, " AND ")
+	groupBy := strings.Join(k.columns, ", ")
+	return fmt.Sprintf(duplicatesFormat, key, maxExamples, table, where, groupBy, maxExamples)
 }
 
 // checkConstraints finds rows that violate partition bounds or check constraints under the host's sort order.
 func (d Database) checkConstraints(ctx context.Context, conn *pgx.Conn) (out []Violation, err error) {
-	if _, err := conn.Exec(ctx, disableIndexScansSQL); err != nil {
+	if _, err := conn.Exec(ctx, disableIndexScansSQL); err != nil { // an index with the old sort order may miss rows
 		return nil, fmt.Errorf("check partitions and constraints: %w", err)
 	}
 	for _, r := range d.constraints {

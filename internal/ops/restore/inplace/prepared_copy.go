@@ -21,6 +21,9 @@ import (
 //
 // A copy to an earlier target is completed now. A copy to the latest state cannot be, because clients still commit: its replay
 // catches up, pauses, and is finished after the primary has stopped.
+//
+// The copy holds a claim ([node.Claim]), which declares two needs: the backup that it reads, which must not be deleted, and its disk
+// space. While the claim is marked as scratch, a node that is short of disk space may give the claim up, which deletes the copy.
 
 const (
 	// preparedCopyTTL is how long a prepared copy waits for its restore to begin.
@@ -38,7 +41,7 @@ type pausedReplay struct {
 	skipped string // a warning about damaged backups that were tried first
 }
 
-// prepare serves [PrepareTask]. After a failure it deletes the copy. After a success the copy and its claim on the backup stay.
+// prepare serves [PrepareTask]. After a failure it deletes the copy. After a success the copy and its claim stay.
 func (r *replacer) prepare(ctx context.Context, req PrepareRequest) (none node.None, err error) {
 	ctx, release, err := r.jobs.Begin(ctx, "the restore to "+req.To.String())
 	if err != nil {
@@ -109,6 +112,7 @@ func (r *replacer) catchUp(ctx context.Context, recovery *engine.Recovery, timel
 			return errNotArchived(err)
 		}
 		roundBegan := time.Now()
+		// The copy reads WAL from the archive, so wait until this node has archived the segment with the checkpoint.
 		if err := archivewal.On(ctx, r.n, r.n.Config.Name); err != nil {
 			return errNotArchived(err)
 		}
@@ -142,7 +146,7 @@ func (r *replacer) holdClaim(id string, claim *node.Claim) {
 			return
 		}
 		if isGivenUp := claim.Err() != nil; isGivenUp {
-			r.leftovers.expirePrepared(id)
+			r.leftovers.expirePrepared(id) // the next reconcile pass deletes the copy, and hasPrepared then ends this loop
 		}
 	}
 }
