@@ -105,7 +105,7 @@ func (w *world) runSchedule() *world {
 		}
 		good = 0
 		if w.now > end {
-			w.fail("I5", "%s after all faults were over: %s", recoveryTimeout, w.describe())
+			w.fail(invariantRecovery, "%s after all faults were over: %s", recoveryTimeout, w.describe())
 		}
 	}
 	return w
@@ -217,13 +217,13 @@ func reportViolation(t *testing.T, bad failure, trace string) {
 	t.Helper()
 	text := fmt.Sprintf("PGHA_SEED=%d: %s\n%s", bad.seed, bad.violation, trace)
 	switch invariant, _, _ := strings.Cut(bad.violation, ":"); invariant {
-	case "I1", "I4", "I6":
+	case invariantOneWriter, invariantLeaderIsOwner, invariantReplicaGate:
 		safety.SplitBrain.Fatalf(t, "%s", text)
-	case "I3":
+	case invariantNoLostCommit:
 		safety.LostCommits.Fatalf(t, "%s", text)
-	case "I5":
+	case invariantRecovery:
 		safety.NoRecovery.Fatalf(t, "%s", text)
-	case "I7":
+	case invariantUniqueTimeline:
 		safety.WrongHistory.Fatalf(t, "%s", text)
 	default:
 		t.Fatal(text)
