@@ -16,6 +16,11 @@ REWIND_USER = 'rewinder'
 COPY_HEADER = b'PGCOPY\n\xff\r\n\0' + bytes(8)
 COPY_TRAILER = b'\xff\xff'
 BINARY_RESULTS = struct.pack('!hh', 1, 1)
+# Patroni's value of the connection parameter "replication" when it reads the primary's history file to decide about a rewind.
+PHYSICAL_REPLICATION = 1
+# After a restore to a named point, all later history files contain that name, in any encoding. The server sends the bytes as they
+# are, and psycopg2 fails to decode them as ASCII, its default for such a connection. LATIN1 accepts every byte.
+HISTORY_ENCODING = 'LATIN1'
 
 
 def is_refused_login(error: object) -> bool:
@@ -106,6 +111,8 @@ def install() -> None:
         return None
 
     def connect_by_any_slot(*args: Any, **kwargs: Any) -> Any:
+        if kwargs.get('replication') == PHYSICAL_REPLICATION:
+            kwargs['client_encoding'] = HISTORY_ENCODING
         try:
             return connect(*args, **kwargs)
         except psycopg.Error as e:
