@@ -65,11 +65,25 @@ func scratchSettings(control pgdata.Control, preload string, readOnly bool) map[
 		"max_replication_slots": maxOrigins,
 	}
 	maps.Copy(set, control.Limits)
+	maps.Copy(set, walSizeSettings(control.SegmentSize))
 	if control.Version >= 1800 {
 		set["max_active_replication_origins"] = maxOrigins // PostgreSQL 18 has a separate limit
 	}
 	if readOnly {
 		set["default_transaction_read_only"] = "on"
+	}
+	return set
+}
+
+// walSizeSettings raises those of PostgreSQL's default WAL sizes that are below two segments, because the server would refuse to start.
+func walSizeSettings(segmentSize uint64) map[string]string {
+	defaultsMB := map[string]uint64{"min_wal_size": 80, "max_wal_size": 1024}
+	requiredMB := (2 * segmentSize) >> 20
+	set := map[string]string{}
+	for name, defaultMB := range defaultsMB {
+		if defaultMB < requiredMB {
+			set[name] = fmt.Sprintf("%dMB", requiredMB)
+		}
 	}
 	return set
 }

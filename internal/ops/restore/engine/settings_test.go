@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"pgha/internal/base/pgdata"
 )
 
 func TestRaisePreparedLimit(t *testing.T) {
@@ -63,5 +65,24 @@ func TestWithoutRecoverySettings(t *testing.T) {
 	got := withoutRecoverySettings("# Recovery settings\nrestore_command = 'pgbackrest archive-get %f \"%p\"'\nrecovery_target_time = '2026-12-21'\nRecovery_Target_Action='promote'\narchive_mode = 'on'\nwork_mem = '8MB'\n")
 	if want := "# Recovery settings\narchive_mode = 'on'\nwork_mem = '8MB'\n"; got != want {
 		t.Errorf("%q, want %q", got, want)
+	}
+}
+
+// An adopted database may have larger WAL segments than PostgreSQL's default settings allow.
+func TestRecoveryHasRoomForTwoSegments(t *testing.T) {
+	for _, c := range []struct {
+		segmentMB        uint64
+		wantMin, wantMax string // empty for PostgreSQL's default
+	}{
+		{16, "", ""},
+		{32, "", ""},
+		{64, "128MB", ""},
+		{512, "1024MB", ""},
+		{1024, "2048MB", "2048MB"},
+	} {
+		set := scratchSettings(pgdata.Control{SegmentSize: c.segmentMB << 20}, "", false)
+		if gotMin, gotMax := set["min_wal_size"], set["max_wal_size"]; gotMin != c.wantMin || gotMax != c.wantMax {
+			t.Errorf("segments of %d MB: the WAL sizes are %q and %q, want %q and %q", c.segmentMB, gotMin, gotMax, c.wantMin, c.wantMax)
+		}
 	}
 }
