@@ -23,7 +23,8 @@ type RewindGuard struct {
 // NewRewindGuard returns the guard of a data node.
 func NewRewindGuard(n *node.Node) *RewindGuard { return &RewindGuard{n: n} }
 
-// launcherQuestion is the query of assets/launcher/pgha_keep.py. The launcher of pgha 0.5.0 sends none.
+// launcherQuestion holds the URL parameters that assets/launcher/pgha_keep.py sends, and the facts that the guard adds to them.
+// The launcher of pgha 0.5.0 asks without parameters, which counts as the occasion Diverged with unknown WAL positions.
 type launcherQuestion struct {
 	datasafety.Facts
 	timeline  uint32 // of the local WAL
@@ -67,8 +68,8 @@ func (g *RewindGuard) Answer(ctx context.Context, query url.Values) (datasafety.
 		}
 	}
 	// If the primary has lost rows, this node may have their only copy. A repair makes the primary look healthy again without proving
-	// that it has regained the rows, so markHeld records the doubt on disk, and later questions read it as the fact Held.
-	// Held is also true if that record is unreadable; markHeld then writes it again.
+	// that it has regained the rows. So markHeld notes in a file that this node's data must be kept, and for later questions addFacts
+	// sets q.Held from that file. An unreadable file sets q.Held too, so markHeld is also called then, to replace it.
 	isAboutDataInUse := q.Occasion != datasafety.Cleanup // a cleanup asks about an earlier copy beside the data directory
 	primaryMayLackRows := q.Held || datasafety.LacksRows(q.PrimaryData)
 	if isAboutDataInUse && primaryMayLackRows {
@@ -103,7 +104,8 @@ func (g *RewindGuard) addFacts(ctx context.Context, q *launcherQuestion) error {
 	}
 	q.Held = isHeld(g.n)
 	// A standby writes no WAL of its own. If its WAL continues past the fork, and no restore has abandoned that part on purpose,
-	// it has replayed WAL that the primary has lost.
+	// it may have replayed WAL that the primary has lost. The local WAL confirms that (q.Ahead) if it has an ordinary record across
+	// the fork, where a record of the primary's WAL ends.
 	isDivergedStandby := q.Occasion == datasafety.Diverged && q.isStandby
 	hasWALPastFork := q.end > q.fork
 	if isDivergedStandby && hasWALPastFork && !q.Restored {

@@ -138,8 +138,8 @@ func anyMemberHasQuorum(o moveObservation) bool {
 }
 
 // findMemberWithoutGenerationRule returns a member that runs a pgha before 0.4.0, or nil. Such a member may not stop serving when it
-// meets the new generation that a forced move starts: it ignores nodes that it does not know, and believes the removals of a
-// replaced generation.
+// meets the new generation that a forced move starts, because it lacks [cluster.DecideStanding]. It ignores a node that is not in its
+// own member list. And if a node of a replaced generation says that a member was removed, it acts on that outdated statement.
 func findMemberWithoutGenerationRule(members []cluster.Member) *cluster.Member {
 	for _, m := range members {
 		order, isComparable := node.CompareVersions(m.Version, "v0.4.0")
@@ -159,7 +159,7 @@ func (o moveObservation) lossText(now time.Time) string {
 		return fmt.Sprintf("%s was the last primary and has every acknowledged commit. No node of site %s could take over.", o.self.Name, o.from)
 	case o.wasLastPrimary() && !commits.Complete:
 		return fmt.Sprintf("%s was the last primary, but commits may be lost: %s.", o.self.Name, commits.Text)
-	case o.wasLastPrimary():
+	case o.wasLastPrimary(): // it lacks none of its own commits, but a node of another site was allowed to take over from it
 		return fmt.Sprintf("%s was the primary and has every commit until it lost its quorum. If a node of site %s has taken over since, "+
 			"the commits of that node are lost.", o.self.Name, o.from)
 	}
