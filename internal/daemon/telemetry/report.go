@@ -163,8 +163,10 @@ func (t *Telemetry) diskConditions() api.Conditions {
 		free, total, err := host.DiskFree(d)
 		if err == nil && api.IsDiskLow(free, total) {
 			what := "pgha doctor shows what uses the space"
-			if old := deletableOldData(t.n.Config.Postgres.DataDir); len(old) > 0 && d == t.n.Config.Postgres.DataDir {
-				what = "old data directories remain; if you no longer need them: rm -r " + strings.Join(old, " ")
+			if d == t.n.Config.Postgres.DataDir {
+				if old := deletableOldData(d); len(old) > 0 {
+					what = "old data directories remain; if you no longer need them: rm -r " + strings.Join(old, " ")
+				}
 			}
 			message := fmt.Sprintf("disk nearly full: %s has %s left of %s", d, config.FormatBytes(free), config.FormatBytes(total))
 			return api.Conditions{api.CodeDiskLow.New(message, what).Involving(d)}

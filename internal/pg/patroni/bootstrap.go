@@ -89,10 +89,10 @@ func DecideBootstrapRepair(o BootstrapObservation) (BootstrapAction, string) {
 
 // MoveAsideFailed renames dir to an unused sibling name with the suffix ".failed-TIME" and returns that name. The parent must
 // exist. If dir does not, the error wraps fs.ErrNotExist.
-func MoveAsideFailed(dir string) (string, error) { return moveAside(dir, ".failed-") }
+func MoveAsideFailed(dir string) (string, error) { return moveAside(dir, failedSuffix) }
 
 // SetAside is like MoveAsideFailed for an intact directory. The suffix is ".aside-TIME".
-func SetAside(dir string) (string, error) { return moveAside(dir, ".aside-") }
+func SetAside(dir string) (string, error) { return moveAside(dir, asideSuffix) }
 
 func moveAside(dir, suffix string) (string, error) {
 	dir = filepath.Clean(dir)

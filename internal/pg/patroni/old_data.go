@@ -6,6 +6,12 @@ import (
 	"strings"
 )
 
+// A former data directory has the name of the data directory, one of these suffixes, and a time.
+const (
+	asideSuffix  = ".aside-"
+	failedSuffix = ".failed-"
+)
+
 // keptMarker is the file with which assets/launcher/pgha_rewind.py marks old data that the primary may lack.
 const keptMarker = "pgha_kept"
 
@@ -20,7 +26,7 @@ func ListOldData(dir string) (found []OldData) {
 	parent, name := filepath.Split(filepath.Clean(dir))
 	entries, _ := os.ReadDir(parent)
 	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), name+".aside-") || strings.HasPrefix(e.Name(), name+".failed-") {
+		if strings.HasPrefix(e.Name(), name+asideSuffix) || strings.HasPrefix(e.Name(), name+failedSuffix) {
 			found = append(found, OldData(filepath.Join(parent, e.Name())))
 		}
 	}
@@ -36,9 +42,12 @@ func (d OldData) IsMarkedKept() bool {
 // MayBeOnlyCopy reports whether no remedy may advise deleting the data. That includes a directory that has lost a part, because its
 // WAL was never compared with the primary's. A failed bootstrap or rewind is expected to leave incomplete data.
 func (d OldData) MayBeOnlyCopy() bool {
-	if strings.Contains(filepath.Base(string(d)), ".failed-") {
+	if strings.Contains(filepath.Base(string(d)), failedSuffix) {
 		return false
 	}
+	if d.IsMarkedKept() {
+		return true
+	}
 	info, err := InspectDataDir(string(d))
-	return d.IsMarkedKept() || err != nil || info.Lacks != ""
+	return err != nil || info.Lacks != ""
 }
