@@ -294,7 +294,8 @@ groups:
           data: "No, but PostgreSQL can stay down until space is freed."
           action: >-
             {{ if eq $labels.disk "data" }}{{ range query (printf "pgha_old_data{cluster=%q,node=%q}" $labels.cluster $labels.node) }}An old
-            data directory remains; if you no longer need it, delete it on {{ .Labels.node }}: `rm -r {{ .Labels.path }}`.
+            data directory remains. Keep it if `pgha doctor` says that it may have commits which the primary lacks. Otherwise, if you no
+            longer need it, delete it on {{ .Labels.node }}: `rm -r {{ .Labels.path }}`.
             {{ end }}{{ end }}`pgha doctor` lists other files that can be deleted. Or enlarge the disk. Never delete files in pg_wal
             manually. For retained WAL, see the alerts PghaSlotRetainsWal and PghaArchivingFails. If this node is the primary and the
             replica has free space: `pgha switchover`.
