@@ -28,6 +28,8 @@ type Condition struct {
 	Subject string `json:"subject,omitempty"`
 	Message string `json:"message"`
 	Remedy  string `json:"remedy,omitempty"`
+	// Command is set if one shell command, run by root on Node, repairs the cause. Remedy then ends with it.
+	Command string `json:"command,omitempty"`
 	// Text is the line in the status, if that is not "message: remedy". Several conditions may share one line.
 	Text string `json:"text,omitempty"`
 	// BlocksWrites is set on the primary while clients cannot commit.

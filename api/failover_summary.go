@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"pgha/internal/gate"
@@ -21,16 +22,43 @@ func (s Status) FailoverSummary() string {
 		switch {
 		case f.IsSwitchover() || s.At.Sub(f.At) > recentFailover:
 		case text == "":
-			text = fmt.Sprintf("Failed over from %s to %s at %s, in %.1f s. %s",
-				f.From, f.To, TargetTime(f.At), f.Total().Seconds(), LossText(f))
+			text = fmt.Sprintf("Failed over from %s to %s at %s%s. %s",
+				f.From, f.To, TargetTime(promotedAt(f)), durationText(f), s.lossText(f))
 			if s.Leader != f.To {
 				text += " A later switchover made " + s.Leader + " the primary."
 			}
-		case f.Loss != gate.LossNone:
-			return fmt.Sprintf("%s Earlier failover at %s: %s", text, TargetTime(f.At), LossText(f))
+		case f.Loss != gate.LossNone && !s.isLossExcluded(f):
+			return fmt.Sprintf("%s Earlier failover at %s: %s", text, TargetTime(promotedAt(f)), LossText(f))
 		}
 	}
 	return text
+}
+
+// durationText says what was timed. If the old primary had released its lease, the outage may have begun long before the promotion.
+func durationText(f gate.Failover) string {
+	if f.Detect == 0 && f.Fence == 0 {
+		return fmt.Sprintf("; the promotion took %.1f s", f.Total().Seconds())
+	}
+	return fmt.Sprintf(", in %.1f s", f.Total().Seconds())
+}
+
+// promotedAt returns when the new primary began to accept writes. f.At is the start of the outage.
+func promotedAt(f gate.Failover) time.Time { return f.At.Add(f.Total()) }
+
+// isLossExcluded reports whether the old primary's settings were the only doubt, and it has since rejoined with safe ones.
+func (s Status) isLossExcluded(f gate.Failover) bool {
+	hasRejoined := slices.ContainsFunc(s.Members, func(m MemberStatus) bool {
+		return m.Name == f.From && m.Postgres != "" && !m.NotStreaming
+	})
+	return f.Loss == gate.LossUnknownSettings && hasRejoined && !s.Conditions.Has(CodeUnsafeSetting)
+}
+
+// lossText is [LossText] with what has become known since the failover.
+func (s Status) lossText(f gate.Failover) string {
+	if s.isLossExcluded(f) {
+		return f.To + " was in sync, and " + f.From + " has rejoined."
+	}
+	return LossText(f)
 }
 
 // LossText states in one sentence whether a failover may have lost acknowledged commits.

@@ -17,11 +17,18 @@ func TestFailoverSummary(t *testing.T) {
 		change func(*Status)
 		want   string
 	}{
-		{"proven", loss(gate.LossNone), "Failed over from n1 to n2 at " + TargetTime(now) + ", in 3.0 s. " + none},
+		{"proven", loss(gate.LossNone), "Failed over from n1 to n2 at " + TargetTime(now.Add(3*time.Second)) + ", in 3.0 s. " + none},
+		{"after a release", func(s *Status) {
+			s.Gate.Failovers[0] = gate.Failover{At: now, Epoch: s.Gate.Epoch, Kind: gate.Takeover, To: "n2", Promote: time.Second}
+		}, "; the promotion took 1.0 s."},
 		{"asynchronous", loss(gate.LossAsync), "may have been lost: replication was asynchronous"},
 		{"forced", loss(gate.LossForced), "may have been lost: the promotion was forced"},
 		{"unsafe settings", loss(gate.LossUnsafeSettings), "may have been lost: n1 had settings"},
 		{"unknown settings", loss(gate.LossUnknownSettings), "may have been lost only if"},
+		{"unknown settings of a node that has rejoined", func(s *Status) {
+			loss(gate.LossUnknownSettings)(s)
+			s.Members = []MemberStatus{{Name: "n1", Postgres: Replica}}
+		}, "n2 was in sync, and n1 has rejoined."},
 		{"unverified", loss(gate.LossUnverified), "may have been lost: there is no record"},
 		{"older version", loss(""), "may have been lost: there is no record"},
 		{"earlier loss", func(s *Status) { s.Gate.Failovers = append(s.Gate.Failovers, gate.Failover{At: now}) }, none + " Earlier"},

@@ -53,6 +53,7 @@ const (
 	OpReinit           Op[ReinitRequest, ReinitResult]                   = "reinit"
 	OpReload           Op[ReloadRequest, ReloadResult]                   = "reload"
 	OpRenewCerts       Op[RenewOrder, []CertsReport]                     = "renew-certificates"
+	OpRepairPostgres   Op[struct{}, struct{}]                            = "repair-postgres"
 	OpRestart          Op[RestartRequest, RestartResult]                 = "restart"
 	OpRestartDaemon    Op[struct{}, struct{}]                            = "run-anew"
 	OpRestore          Op[RestoreRequest, Restored]                      = "restore"

@@ -252,6 +252,8 @@ type PostgresReport struct {
 	Archive *ArchiveReport `json:"archive,omitempty"`
 	// Failure is PostgreSQL's startup error, with a remedy.
 	Failure string `json:"failure,omitempty"`
+	// FailureCommand, if set, is the end of Failure: a command for this node that removes the cause.
+	FailureCommand string `json:"failure_command,omitempty"`
 	// NotStreaming is set on a replica that receives no WAL from a primary.
 	NotStreaming bool `json:"not_streaming,omitempty"`
 	// StreamError is the recent error of such a replica's WAL receiver.

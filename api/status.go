@@ -148,6 +148,8 @@ type MemberStatus struct {
 	Usage Usage `json:"usage,omitzero"`
 	// StartFailure is PostgreSQL's startup error, with a remedy.
 	StartFailure string `json:"start_failure,omitempty"`
+	// StartCommand, if set, is the end of StartFailure: a command for this node that removes the cause.
+	StartCommand string `json:"start_command,omitempty"`
 	// NotStreaming is set on a replica that receives no WAL from a primary.
 	NotStreaming bool `json:"not_streaming,omitempty"`
 	// StreamError is the recent error of such a replica's WAL receiver.

@@ -1093,6 +1093,10 @@ def report_skipped(names: list) -> None:
 
 
 def main():
+    if not runs_without('pgha_imports'):
+        import pgha_imports
+        pgha_imports.select_path()
+        pgha_imports.require_imports()
     from patroni.version import __version__
     skipped = []
     for patch in PATCHES:

@@ -167,11 +167,11 @@ func TestHashCoversConfiguration(t *testing.T) {
 func TestExitStatusString(t *testing.T) {
 	long := strings.Repeat("x", 400)
 	for want, e := range map[string]ExitStatus{
-		"exit code 3":                                   {Known: true, Code: 3},
-		"killed by SIGSEGV (core dumped)":               {Known: true, Code: -1, Signal: syscall.SIGSEGV, Core: true},
-		"exited, exit status unknown (adopted process)": {Code: -1},
-		"exit code 1; last output: b | c | d":           {Known: true, Code: 1, LastLog: []string{"a", "b", "c", "d"}},
-		"exit code 0; last output: " + long[:300] + "…": {Known: true, LastLog: []string{long}},
+		"exit code 3":                                                    {Known: true, Code: 3},
+		"killed by SIGSEGV (core dumped)":                                {Known: true, Code: -1, Signal: syscall.SIGSEGV, Core: true},
+		"exited, exit status unknown (adopted process)":                  {Code: -1},
+		"exit code 1; last output: a; b; c; d":                           {Known: true, Code: 1, LastLog: []string{"a", "b", "c", "d"}},
+		"exit code 0; last output: " + long[:137] + " ... " + long[:137]: {Known: true, LastLog: []string{long}},
 	} {
 		if got := e.String(); got != want {
 			t.Errorf("%q, want %q", got, want)

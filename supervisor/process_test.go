@@ -118,7 +118,7 @@ func TestRestartsUntilBudgetIsExhausted(t *testing.T) {
 	p, _ := startProcess(t, s)
 	st := waitState(t, p, Failed)
 	assertStates(t, p, Starting, Running, BackingOff, Starting, Running, BackingOff, Starting, Running, Failed)
-	if want := "gave up after more than 2 failures: exit code 3; last output: one | boom"; st.Reason != want {
+	if want := "gave up after more than 2 failures: exit code 3; last output: one; boom"; st.Reason != want {
 		t.Errorf("reason %q, want %q", st.Reason, want)
 	}
 	if st.Restarts != 2 {

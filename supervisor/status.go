@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pgha/internal/base/run"
 	"pgha/supervisor/confine"
 )
 
@@ -95,36 +96,22 @@ type ExitStatus struct {
 	LastLog []string       `json:"last_log,omitempty"` // its last lines of output
 }
 
-// Limits on the output that ExitStatus.String quotes.
-const (
-	maxQuotedLines     = 3
-	maxQuotedLineBytes = 300
-)
-
-// String describes the exit and quotes the last lines of output.
+// String describes the exit and quotes the last lines of output that may name its cause.
 func (e ExitStatus) String() string {
-	var b strings.Builder
+	if output := run.Excerpt(strings.Join(e.LastLog, "\n")); output != "" {
+		return e.ending() + "; last output: " + output
+	}
+	return e.ending()
+}
+
+func (e ExitStatus) ending() string {
 	switch {
 	case !e.Known:
-		b.WriteString("exited, exit status unknown (adopted process)")
-	case e.Signal != 0:
-		fmt.Fprintf(&b, "killed by %s", unix.SignalName(e.Signal))
-		if e.Core {
-			b.WriteString(" (core dumped)")
-		}
-	default:
-		fmt.Fprintf(&b, "exit code %d", e.Code)
+		return "exited, exit status unknown (adopted process)"
+	case e.Signal == 0:
+		return fmt.Sprintf("exit code %d", e.Code)
+	case e.Core:
+		return "killed by " + unix.SignalName(e.Signal) + " (core dumped)"
 	}
-	last := e.LastLog[max(0, len(e.LastLog)-maxQuotedLines):]
-	for i, line := range last {
-		sep := " | "
-		if i == 0 {
-			sep = "; last output: "
-		}
-		if len(line) > maxQuotedLineBytes {
-			line = line[:maxQuotedLineBytes] + "…"
-		}
-		b.WriteString(sep + strings.ToValidUTF8(line, "\uFFFD"))
-	}
-	return b.String()
+	return "killed by " + unix.SignalName(e.Signal)
 }

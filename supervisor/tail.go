@@ -239,7 +239,11 @@ func (t *tail) logRecord() {
 	t.record = nil
 }
 
+// addRecent keeps only the innermost frame of a Python traceback, whose other frames would displace the exception that began a chain.
 func (t *tail) addRecent(line string) {
+	for strings.HasPrefix(line, `  File "`) && len(t.ring) > 0 && strings.HasPrefix(t.ring[len(t.ring)-1], "  ") {
+		t.ring = t.ring[:len(t.ring)-1]
+	}
 	t.ring = append(t.ring, line)
 	if len(t.ring) > maxRecentLines {
 		t.ring = t.ring[1:]

@@ -149,7 +149,7 @@ type sandboxSettings struct {
 
 // unstartableReason returns why systemd cannot start the program at path, now or after the next boot, or "" if it can.
 func unstartableReason(path string, v sandboxSettings) string {
-	_, err := os.Stat(path)
+	info, err := os.Stat(path)
 	switch hidesHome := v.protectHome == "yes" || v.protectHome == "tmpfs"; {
 	case path == "":
 		return ""
@@ -159,6 +159,8 @@ func unstartableReason(path string, v sandboxSettings) string {
 		return "does not exist"
 	case Passing(path):
 		return "the next boot removes"
+	case err == nil && (info.Size() == 0 || info.Mode()&0o111 == 0):
+		return "is not executable"
 	}
 	return ""
 }

@@ -41,7 +41,7 @@ func TestUnitByRole(t *testing.T) {
 			[]string{"CAP_SYS_PTRACE", "CAP_SYS_ADMIN", "CAP_NET_BIND_SERVICE", "PrivateTmp=yes"}},
 		{Unit{Binary: "/usr/local/bin/pgha", Witness: true, LowPorts: true},
 			[]string{"CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_BIND_SERVICE\n",
-				"PrivateTmp=yes", "MemoryDenyWriteExecute=yes", "mkdir -p -m 0755 /var/log/pgha\n"},
+				"PrivateTmp=yes", "MemoryDenyWriteExecute=yes", "mkdir -p -m 0755 /var/log/pgha /etc/pgha\n"},
 			[]string{"CAP_SETUID", "ReadWritePaths=-/srv", "landlock", "\nStateDirectory=", "\nLogsDirectory="}},
 		{Unit{Binary: "/root/pgha"}, []string{"ProtectHome=read-only", "ReadWritePaths=-/root\n"}, nil},
 		{Unit{Binary: "/pgha"}, nil, []string{"ReadWritePaths=-/\n"}},

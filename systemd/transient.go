@@ -9,10 +9,9 @@ import (
 
 	"github.com/coreos/go-systemd/v22/dbus"
 	godbus "github.com/godbus/dbus/v5"
-)
 
-// maxOutputSize limits the program output quoted in an error.
-const maxOutputSize = 4096
+	"pgha/internal/base/run"
+)
 
 // RunOutside runs a program as root in a transient unit, outside pgha's sandbox, and waits for it to exit. Its output goes to the
 // file at output and, on failure, into the error. It fails if the unit is already running. If ctx is done first, the program
@@ -34,9 +33,19 @@ func RunOutside(ctx context.Context, unit, description, output string, argv ...s
 			return err
 		}
 		if text, rerr := os.ReadFile(output); rerr == nil && len(text) > 0 {
-			text = text[max(0, len(text)-maxOutputSize):]
-			return errors.New(strings.TrimPrefix(strings.TrimSpace(string(text)), "pgha: "))
+			return errors.New(findFailure(string(text)))
 		}
 		return fmt.Errorf("run %s outside of the sandbox: %w", argv[0], err)
 	})
+}
+
+// findFailure returns the error that pgha printed last, without the progress of apt before it. Other output is only excerpted.
+func findFailure(output string) string {
+	const prefix, maxBytes = "\npgha: ", 4096
+	output = "\n" + output
+	start := strings.LastIndex(output, prefix)
+	if start < 0 || len(output)-start > maxBytes {
+		return run.Excerpt(output)
+	}
+	return strings.TrimSpace(output[start+len(prefix):])
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"text/template"
 
 	"github.com/coreos/go-systemd/v22/dbus"
@@ -27,6 +28,9 @@ const (
 
 // ErrNoSystemd means that the host was not booted with systemd.
 var ErrNoSystemd = errors.New("this host was not booted with systemd")
+
+// ErrJobFailed means that systemd has accepted a request for a unit, but could not complete it.
+var ErrJobFailed = errors.New("job ended")
 
 //go:embed pgha.service.tmpl
 var unitSource string
@@ -61,7 +65,8 @@ func UnitText(u Unit) ([]byte, error) {
 }
 
 // Install writes and enables the unit without starting it, and calls KeepNeedrestartAway. On a data node it also
-// excludes the cluster's packages from automatic updates, and hooks into apt. It is idempotent and returns ErrNoSystemd without systemd.
+// excludes the cluster's packages from automatic updates, keeps them from creating a cluster, and hooks into apt. It replaces a mask.
+// It is idempotent and returns ErrNoSystemd without systemd.
 func Install(ctx context.Context, u Unit) error {
 	text, err := UnitText(u)
 	if err != nil {
@@ -75,7 +80,8 @@ func Install(ctx context.Context, u Unit) error {
 			return err
 		}
 		if !u.Witness {
-			if err := errors.Join(apt.WriteUpdateExclusions(), apt.WriteHook(u.Binary)); err != nil {
+			err := errors.Join(apt.WriteUpdateExclusions(), apt.WriteHook(u.Binary), apt.WriteDropIn(), keepSharedMemory(ctx, conn))
+			if err != nil {
 				return err
 			}
 		}
@@ -102,7 +108,7 @@ func enableUnit(ctx context.Context, conn *dbus.Conn, unit string) error {
 // ErrNoSystemd without systemd.
 func Uninstall(ctx context.Context) error {
 	return withConn(ctx, func(conn *dbus.Conn) error {
-		if err := errors.Join(LetNeedrestart(), apt.RemoveUpdateExclusions(), apt.RemoveHook()); err != nil {
+		if err := errors.Join(LetNeedrestart(), apt.RemoveUpdateExclusions(), apt.RemoveHook(), removeLogindConfig(ctx, conn)); err != nil {
 			return err
 		}
 		return removeUnit(ctx, conn, UnitName, UnitPath)
@@ -172,23 +178,56 @@ type UnitState struct {
 	NeedReload bool
 	// Program is the binary in ExecStart=. Lost is why it cannot be started, such as "is not there", or "" if it can.
 	Program, Lost string
+	// ExitStatus is the status of the last exit, or the signal that caused it.
+	ExitStatus int `json:",omitempty"`
+	// Queued is set while a start or stop is pending. Skipped is set if a Condition= has prevented the last start.
+	Queued, Skipped bool `json:",omitempty"`
+	// Damage is the result of [DamagedUnits], unless the operator maintains the unit in another directory.
+	Damage []string `json:",omitempty"`
+	// FirewallDropIn is the newest drop-in of the firewall unit, if that unit fails.
+	FirewallDropIn string `json:",omitempty"`
+	// Unmounted lists the mount points that the unit needs and lacks.
+	Unmounted []string `json:",omitempty"`
+}
+
+// IsStarted reports whether systemd runs the daemon, or is about to restart it.
+func (s UnitState) IsStarted() bool {
+	return s.ActiveState == "active" || s.ActiveState == "activating" || s.ActiveState == "reloading"
+}
+
+// HasExited reports whether the unit is between two runs, when Result and ExitStatus describe the last one.
+func (s UnitState) HasExited() bool {
+	return strings.Contains(s.SubState, "auto-restart") || s.ActiveState == "inactive" || s.ActiveState == "failed"
 }
 
 // State returns the state of pgha's unit, or ErrNoSystemd without systemd.
 func State(ctx context.Context) (UnitState, error) {
 	var s UnitState
-	err := withConn(ctx, func(conn *dbus.Conn) (err error) {
-		s, err = unitState(ctx, conn, UnitName)
-		return err
+	err := withConn(ctx, func(conn *dbus.Conn) error {
+		props, err := readProperties(ctx, conn, UnitName)
+		if err != nil {
+			return err
+		}
+		s = newUnitState(props)
+		return s.addObstacles(ctx, conn, props)
 	})
 	return s, err
 }
 
-func unitState(ctx context.Context, conn *dbus.Conn, unit string) (UnitState, error) {
+func readProperties(ctx context.Context, conn *dbus.Conn, unit string) (map[string]any, error) {
 	props, err := conn.GetAllPropertiesContext(ctx, unit)
 	if err != nil {
-		return UnitState{}, fmt.Errorf("read state of %s: %w", unit, err)
+		return nil, fmt.Errorf("read state of %s: %w", unit, err)
 	}
+	return props, nil
+}
+
+func unitState(ctx context.Context, conn *dbus.Conn, unit string) (UnitState, error) {
+	props, err := readProperties(ctx, conn, unit)
+	return newUnitState(props), err
+}
+
+func newUnitState(props map[string]any) UnitState {
 	text := func(name string) string { s, _ := props[name].(string); return s }
 	number := func(name string) int { n, _ := props[name].(uint32); return int(n) }
 	dropIns, _ := props["DropInPaths"].([]string)
@@ -198,12 +237,17 @@ func unitState(ctx context.Context, conn *dbus.Conn, unit string) (UnitState, er
 		program, _ = commands[0][0].(string)
 	}
 	tmp, _ := props["PrivateTmp"].(bool)
+	status, _ := props["ExecMainStatus"].(int32)
+	job, _ := props["Job"].([]any) // its ID and object path
+	conditionsTested, _ := props["ConditionTimestamp"].(uint64)
 	return UnitState{
 		LoadState: text("LoadState"), ActiveState: text("ActiveState"), SubState: text("SubState"),
 		UnitFileState: text("UnitFileState"), Result: text("Result"), StatusText: text("StatusText"),
 		MainPID: number("MainPID"), Restarts: number("NRestarts"), DropIns: dropIns, NeedReload: reload,
 		Program: program, Lost: unstartableReason(program, sandboxSettings{tmp, text("ProtectHome")}),
-	}, nil
+		ExitStatus: int(status), Queued: len(job) > 0 && job[0] != uint32(0),
+		Skipped: conditionsTested != 0 && props["ConditionResult"] == false,
+	}
 }
 
 // withConn runs do with a connection to systemd.
@@ -235,7 +279,7 @@ func runJob(ctx context.Context, queue jobFunc, verb, unit string) error {
 	select {
 	case result := <-done:
 		if result != "done" {
-			return fmt.Errorf("%s %s: job ended with %q: see journalctl -u %s", verb, unit, result, unit)
+			return fmt.Errorf("%s %s: %w with %q: see journalctl -u %s", verb, unit, ErrJobFailed, result, unit)
 		}
 		return nil
 	case <-ctx.Done():

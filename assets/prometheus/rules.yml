@@ -233,7 +233,7 @@ groups:
           description: "The host is down or unreachable, or its pgha daemon is not running. The other nodes continue without it."
           data: "Not yet. If this node is the only replica, PghaNoReplica fires next."
           action: >-
-            Start the host if it is down, then run `systemctl start pgha` there; `pgha doctor` shows why the daemon is not running. If the
+            Start the host if it is down. Otherwise run `pgha status` there, which names the cause and the remedy. If the
             host is permanently lost: `pgha member replace {{ $labels.member }}`.
           runbook: docs/runbooks/replace-a-vm.md
 
@@ -293,9 +293,8 @@ groups:
             disk=data holds PostgreSQL, which stops when the disk is full; disk=state holds etcd, without which the node cannot vote.
           data: "No, but PostgreSQL can stay down until space is freed."
           action: >-
-            {{ if eq $labels.disk "data" }}{{ range query (printf "pgha_old_data{cluster=%q,node=%q}" $labels.cluster $labels.node) }}An old
-            data directory remains. Keep it if `pgha doctor` says that it may have commits which the primary lacks. Otherwise, if you no
-            longer need it, delete it on {{ .Labels.node }}: `rm -r {{ .Labels.path }}`.
+            {{ if eq $labels.disk "data" }}{{ range query (printf "pgha_old_data{cluster=%q,node=%q} unless pgha_kept_data" $labels.cluster $labels.node) }}An old
+            data directory remains. If you no longer need it, delete it on {{ .Labels.node }}: `rm -r {{ .Labels.path }}`.
             {{ end }}{{ end }}`pgha doctor` lists other files that can be deleted. Or enlarge the disk. Never delete files in pg_wal
             manually. For retained WAL, see the alerts PghaSlotRetainsWal and PghaArchivingFails. If this node is the primary and the
             replica has free space: `pgha switchover`.

@@ -1,11 +1,7 @@
 package main
 
 import (
-	"context"
 	"fmt"
-	"os"
-	"os/exec"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -24,7 +20,7 @@ func doctorCommand() *cli.Command {
 		Flags: []cli.Flag{
 			&cli.StringSliceFlag{Name: "node", Usage: "check only `NODE`; may be repeated"},
 			&cli.BoolFlag{Name: "all", Usage: "also show passed checks and secondary findings"},
-			&cli.BoolFlag{Name: "fix", Usage: "apply the safe fixes, after confirmation"},
+			&cli.BoolFlag{Name: "fix", Usage: "repair this host and start pgha, after confirmation"},
 			&cli.BoolFlag{Name: "data", Usage: "instead of the other checks, read all pages on all data nodes and compare the copies"},
 			yesFlag, jsonFlag,
 		},
@@ -51,14 +47,13 @@ func runDoctor(c *cli.Context) error {
 	diagnose := func() (doctor.Report, error) {
 		return doctor.RunLocal(c.Context, config.DefaultPaths(), install.CheckStart, c.StringSlice("node")...)
 	}
-	fixedAccess, err := fixAccess(c)
-	if err != nil {
-		return err
-	}
 	r, err := diagnose()
-	if err == nil && c.Bool("fix") && (!fixedAccess || len(doctor.Repairs(r)) > 0) {
-		var repaired bool
-		if repaired, err = applyRepairs(c, r); repaired && err == nil {
+	if c.Bool("fix") {
+		fixed, fixErr := fixHost(c, fixInput{paths: config.DefaultPaths(), report: r})
+		if fixErr != nil {
+			return fixErr
+		}
+		if fixed {
 			r, err = diagnose()
 		}
 	}
@@ -74,55 +69,6 @@ func runDoctor(c *cli.Context) error {
 		return exitError{code: code}
 	}
 	return err
-}
-
-// fixAccess applies the start's rules for modes and owners, with --fix and after confirmation. It needs no daemon, and precedes the
-// other repairs, which may start one.
-func fixAccess(c *cli.Context) (fixed bool, err error) {
-	if !c.Bool("fix") {
-		return false, nil
-	}
-	return install.FixAccess(config.DefaultPaths(), func(found []string) error {
-		fmt.Fprintf(os.Stderr, "these modes and owners would be corrected:\n  %s\n", strings.Join(found, "\n  "))
-		return confirm(c.Context, c.Bool("yes"), "Do you trust the contents of these files?")
-	})
-}
-
-// applyRepairs runs the safe repair commands after confirmation and reports whether any ran.
-func applyRepairs(c *cli.Context, r doctor.Report) (bool, error) {
-	repairs := doctor.Repairs(r)
-	if len(repairs) == 0 {
-		fmt.Fprintln(os.Stderr, "--fix has no safe fix to apply from this host")
-		return false, nil
-	}
-	fmt.Fprintln(os.Stderr, "these commands would be run:")
-	for _, m := range repairs {
-		fmt.Fprintf(os.Stderr, "  %s   [%s]\n", strings.Join(m.Command, " "), m.ID)
-	}
-	if err := confirm(c.Context, c.Bool("yes"), "Run them?"); err != nil {
-		return false, err
-	}
-	for _, m := range repairs {
-		if err := runRepairCommand(c.Context, m.Command); err != nil {
-			return true, fmt.Errorf("%s: %w", strings.Join(m.Command, " "), err)
-		}
-	}
-	return true, nil
-}
-
-// runRepairCommand runs argv with its output on stderr, because stdout is reserved for the report.
-func runRepairCommand(ctx context.Context, argv []string) error {
-	path := argv[0]
-	if path == "pgha" {
-		self, err := os.Executable()
-		if err != nil {
-			return fmt.Errorf("find own binary: %w", err)
-		}
-		path = self
-	}
-	cmd := exec.CommandContext(ctx, path, argv[1:]...)
-	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
-	return cmd.Run()
 }
 
 func explainCheck(c *cli.Context) error {

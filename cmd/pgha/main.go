@@ -18,6 +18,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
+	program "pgha/internal/base/run"
 	"pgha/internal/lab/netlab"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -27,6 +28,7 @@ import (
 func main() {
 	netlab.RunIfInit() // does not return in a lab host's init process
 	host.DisableDefaultProxy()
+	program.HideLibraryVariables()
 	os.Exit(run(os.Args))
 }
 

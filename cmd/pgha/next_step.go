@@ -59,18 +59,3 @@ func addNextStep(ctx context.Context, err error, status func(context.Context) (a
 	}
 	return advisedError{err, s.Next}
 }
-
-// offlineSteps is for a host whose daemon does not answer, and so knows nothing of the cluster. text has the cause and its remedy.
-func offlineSteps(paths config.Paths, cause error, text string) api.NextSteps {
-	ask := api.NextStep{Action: api.StepAskNode, Text: "run pgha status on a member of the cluster"}
-	state, err := config.LoadState(paths)
-	switch {
-	case config.LastSetup(paths).Running:
-		return api.NextSteps{{Action: api.StepWait, Text: text}}
-	case errors.Is(err, config.ErrNoNode), state.Removed != nil:
-		return api.NextSteps{ask}
-	case err == nil && state.Phase == config.PhaseReady && errors.Is(cause, api.ErrNotRunning):
-		return api.NextSteps{{Action: api.StepStartHost, Node: state.Node, Text: text}, ask}
-	}
-	return api.NextSteps{{Action: api.StepRepairHost, Node: state.Node, Text: text}, ask}
-}

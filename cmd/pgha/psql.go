@@ -17,6 +17,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
+	program "pgha/internal/base/run"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
@@ -141,11 +142,9 @@ func execSuperuserPsql(args []string, connEnv ...string) error {
 	if err != nil {
 		return errors.New("psql is not installed: apt-get install postgresql-client")
 	}
-	env := []string{}
-	for _, e := range os.Environ() {
-		if !strings.HasPrefix(e, "PG") || strings.HasPrefix(e, "PGHA") || strings.HasPrefix(e, "PGOPTIONS=") {
-			env = append(env, e)
-		}
+	env := os.Environ() // main has removed PostgreSQL's variables, which could lead to another server
+	if options := program.UserVariable("PGOPTIONS"); options != "" {
+		env = append(env, "PGOPTIONS="+options)
 	}
 	env = append(append(env, "PGUSER=postgres", "PGDATABASE=postgres", "PGAPPNAME=psql by "+operatorName()), connEnv...)
 	if err := syscall.Exec(bin, append([]string{"psql"}, args...), env); err != nil {

@@ -62,6 +62,10 @@ func runReset(c *cli.Context, reset resetMethod, req api.LeaveRequest) error {
 		if r.PostgresOff {
 			fmt.Fprint(c.App.Writer, setup.PostgresOffNotice)
 		}
+		if r.StillMember {
+			fmt.Fprintf(c.App.Writer, "The other nodes still list %[1]s. To get the command that joins this host in its place, "+
+				"run on a data node: pgha member replace %[1]s\n", r.Node)
+		}
 		return nil
 	})
 }

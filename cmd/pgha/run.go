@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"runtime"
+	"time"
 
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
@@ -26,8 +27,8 @@ import (
 	"pgha/systemd"
 )
 
-// logCannotStart is the message in the log of a daemon that exits at its start.
-const logCannotStart = "cannot start"
+// settleTime is how long the daemon must run until the error of its previous exit no longer explains the next one.
+const settleTime = 30 * time.Second
 
 func runCommand() *cli.Command {
 	return &cli.Command{
@@ -47,24 +48,13 @@ func runCommand() *cli.Command {
 // setProcessName makes ps, top and pkill see this process as pgha, regardless of the executable's file name.
 func setProcessName() { _ = os.WriteFile("/proc/self/comm", []byte("pgha"), 0) }
 
-// runNode runs the daemon until ctx is done. It logs as text to w, or to the systemd journal if w is connected to it, and as JSON
-// to the file that pgha logs reads.
+// runNode runs the daemon until ctx is done, and leaves the reason of a failure for pgha status. It logs as text to w, or to the
+// systemd journal if w is connected to it, and as JSON to the file that pgha logs reads.
 func runNode(ctx context.Context, paths config.Paths, w io.Writer) error {
-	// This process holds keys and passwords in memory. Exec resets the flag, both for child processes and for the next pgha after
-	// an upgrade.
-	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
-		return fmt.Errorf("keep memory out of core dumps: %w", err)
-	}
-	cfg, err := config.Load(paths.Config())
-	if err != nil {
-		if all := install.CheckStart(paths); all != nil && !errors.Is(all, config.ErrNoNode) {
-			return all
-		}
-		return err
-	}
-	var level slog.Level
-	if err := level.UnmarshalText([]byte(cfg.Log.Level)); err != nil {
-		return fmt.Errorf("read log level: %w", err)
+	repaired := install.RestoreIdentity(paths)
+	level := slog.LevelInfo
+	if cfg, err := config.Load(paths.Config()); err == nil { // daemon.Open reports the error, with the node's other faults
+		_ = level.UnmarshalText([]byte(cfg.Log.Level)) // Load has validated it
 	}
 	file := &lumberjack.Logger{Filename: paths.DaemonLog(), MaxSize: 20, MaxBackups: 5}
 	defer func() { _ = file.Close() }() // writes are unbuffered, so nothing is lost
@@ -74,14 +64,39 @@ func runNode(ctx context.Context, paths config.Paths, w io.Writer) error {
 	if w == os.Stderr && logs.StderrIsJournal() { // structured entries replace the text
 		consoleHandler = logs.NewJournal(level, consoleHandler)
 	}
-	log := slog.New(slog.NewMultiHandler(consoleHandler, fileHandler))
+	settled := time.AfterFunc(settleTime, func() { doctor.ForgetExit(paths) })
+	err := runDaemon(ctx, paths, slog.New(slog.NewMultiHandler(consoleHandler, fileHandler)), repaired)
+	settled.Stop()
+	switch {
+	case err == nil || ctx.Err() != nil || errors.As(err, new(*upgrade.Reexec)):
+		doctor.ForgetExit(paths)
+	case !errors.Is(err, config.ErrNoNode):
+		slog.New(fileHandler).Error("exited", "component", "pgha", "err", err) // the caller prints it to the console
+		if !isForeground() {
+			doctor.RecordExit(paths, err)
+		}
+	}
+	return err
+}
+
+// isForeground reports whether this process runs without a systemd unit, so that its caller sees its error.
+func isForeground() bool { return !systemd.Available() || os.Getenv("INVOCATION_ID") == "" }
+
+// runDaemon opens and runs the daemon. repaired describes the files that were restored for it.
+func runDaemon(ctx context.Context, paths config.Paths, log *slog.Logger, repaired []string) error {
+	// This process holds keys and passwords in memory. Exec resets the flag, both for child processes and for the next pgha after
+	// an upgrade.
+	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
+		return fmt.Errorf("keep memory out of core dumps: %w", err)
+	}
 	image, err := upgrade.LoadImage(ctx, paths, log)
 	if err != nil {
 		return err
 	}
 	n, err := daemon.Open(daemon.Options{
-		Paths: paths, Log: log, Foreground: !systemd.Available() || os.Getenv("INVOCATION_ID") == "", Image: image, Doctor: daemonDoctor{},
-		Bundle: func(ctx context.Context, w io.Writer) error { return bundle.WriteNodeArchive(ctx, paths, w) },
+		Paths: paths, Log: log, Foreground: isForeground(), Image: image, Doctor: daemonDoctor{},
+		Repaired: repaired,
+		Bundle:   func(ctx context.Context, w io.Writer) error { return bundle.WriteNodeArchive(ctx, paths, w) },
 		// The web page uses the same local API as the command line.
 		Page: func(n *daemon.Daemon) (http.Handler, error) {
 			return web.New(web.Options{
@@ -91,8 +106,6 @@ func runNode(ctx context.Context, paths config.Paths, w io.Writer) error {
 		},
 	})
 	if err != nil {
-		// The caller prints the error. Log it only to the file, for pgha status.
-		slog.New(fileHandler).Error(logCannotStart, "component", "pgha", "err", err)
 		return image.HandleExit(ctx, err)
 	}
 	return image.HandleExit(ctx, n.Run(ctx))

@@ -11,7 +11,9 @@ import (
 
 	"pgha/internal/base/apt"
 	"pgha/internal/model/config"
+	"pgha/internal/node/install"
 	"pgha/internal/setup"
+	"pgha/internal/ui/doctor"
 )
 
 var (
@@ -86,6 +88,13 @@ func (p prompter) runSetup(run func(*cli.Context, *setup.Setup) error) error {
 	s.PGDG = apt.PGDG{Mirror: p.c.String(pgdgMirrorFlag.Name), KeyFile: p.c.String(pgdgKeyFlag.Name)}
 	if err := s.PGDG.Validate(); err != nil {
 		return err
+	}
+	s.Diagnose = func(ctx context.Context) error {
+		failure, err := doctor.DiagnoseDaemon(ctx, s.Paths, install.CheckStart, false)
+		if err != nil {
+			return err
+		}
+		return failure.Err()
 	}
 	if p.c.Bool("no-service") {
 		// The terminal shows the progress, so the daemon logs only to its file.

@@ -13,12 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/internal/base/diskcheck"
-	"pgha/internal/base/pgdata"
-	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
-	"pgha/internal/node/install"
-	"pgha/systemd"
 )
 
 func statusCommand() *cli.Command {
@@ -76,96 +71,12 @@ func showStatus(ctx context.Context, w io.Writer, paths config.Paths, asJSON, ve
 	return err
 }
 
-// showOfflineStatus prints the status that is available without the daemon.
-func showOfflineStatus(ctx context.Context, w io.Writer, paths config.Paths, asJSON bool, cause error) error {
-	reason, todo := diagnoseDaemonDown(ctx, paths, cause)
-	if asJSON {
-		conditions := api.Conditions{api.CodeStateUnknown.New(reason, strings.Join(todo, "; "))}
-		status := map[string]any{"health": api.Unknown, "verdict": reason, "to_do": todo, "conditions": conditions,
-			"next_steps": offlineSteps(paths, cause, conditions[0].String())}
-		if err := printJSON(w, status); err != nil {
-			return err
-		}
-		return exitError{code: int(api.Unknown)}
-	}
-	fmt.Fprintf(w, "UNKNOWN: %s\n", api.Printable(reason))
-	printToDo(w, todo)
-	return exitError{code: int(api.Unknown)}
-}
-
 // withRootHint replaces an error from reading the node state with a hint to use sudo, where that applies.
 func withRootHint(command string, err error) error {
 	if os.Geteuid() != 0 && !errors.Is(err, config.ErrNoNode) {
 		return fmt.Errorf("pgha %s needs root: sudo pgha %s", command, command)
 	}
 	return err
-}
-
-// diagnoseDaemonDown returns why the daemon did not respond, and the suggested remedies.
-func diagnoseDaemonDown(ctx context.Context, paths config.Paths, cause error) (reason string, todo []string) {
-	if failed := config.DescribeFailedDisks(ctx, paths); failed != "" && os.Geteuid() == 0 {
-		reason = "pgha does not answer on this host, which has a failed disk: " + failed
-		return reason, []string{diskcheck.Remedy, "ask another node: the rest of the cluster may be up"}
-	}
-	if reason, todo = diagnoseSetup(paths); reason != "" {
-		return reason, todo
-	}
-	todo = []string{}
-	state, err := config.LoadState(paths)
-	switch {
-	case err != nil && !errors.Is(err, config.ErrNoNode) && os.Geteuid() != 0:
-		return "pgha status needs root", []string{"sudo pgha status"}
-	case err != nil:
-		return err.Error(), todo
-	case state.Removed != nil:
-		return state.Removed.Text(state.ClusterName), []string{config.RemovalRemedy}
-	case errors.Is(cause, context.DeadlineExceeded):
-		reason = fmt.Sprintf("pgha is running on this host but has not answered within %s", statusTimeout)
-		return reason, append(todo, "check its log: pgha logs", "ask another node: the rest of the cluster may be up")
-	case !errors.Is(cause, api.ErrNotRunning):
-		return cause.Error(), todo
-	}
-	reason = fmt.Sprintf("pgha is not running on this host, which is the %s node %q of cluster %q",
-		state.Role, state.Node, state.ClusterName)
-	c, err := config.Load(paths.Config())
-	if err == nil && c.Role == cluster.RoleData {
-		reason += "; " + describePostgresState(c.Postgres.DataDir)
-	}
-	if err := install.CheckStart(paths); err != nil {
-		reason += "; it cannot start: " + err.Error()
-	}
-	line := paths.LogFiles().LastError(state.CreatedAt)
-	if isRepetition := strings.Contains(reason, strings.TrimPrefix(line, logCannotStart+": ")); !isRepetition {
-		reason += "; its last error: " + line
-	}
-	todo = append(todo, unitHints(ctx)...)
-	return reason, append(todo, "ask another node: the rest of the cluster may be up")
-}
-
-// describePostgresState describes whether PostgreSQL is running while the daemon is down.
-func describePostgresState(dir string) string {
-	f, err := pgdata.ReadPIDFile(dir)
-	if err == nil {
-		if running, err := pgdata.HasCwd(f.PID, dir); err == nil && running {
-			return "PostgreSQL is still running, but fencing blocks its clients until pgha is back"
-		}
-	}
-	return "PostgreSQL is not running either"
-}
-
-// unitHints returns the systemd unit's state and the commands to run next.
-func unitHints(ctx context.Context) []string {
-	if !systemd.Available() {
-		return []string{"start it: pgha run"}
-	}
-	st, err := systemd.State(ctx)
-	if err != nil {
-		return []string{"systemctl status pgha"}
-	}
-	if st.Lost != "" {
-		return []string{fmt.Sprintf("the unit runs %s, which %s: pgha doctor shows what to do", st.Program, st.Lost)}
-	}
-	return []string{fmt.Sprintf("the unit is %s (%s): systemctl start pgha, then journalctl -u pgha", st.ActiveState, st.SubState)}
 }
 
 // printStatus prints the cluster status: first its health, any risk to data and the remedies, then the details.

@@ -66,12 +66,12 @@ func queryPluginResult(ctx context.Context, paths config.Paths) pluginResult {
 	if err == nil {
 		return decidePluginResult(s)
 	}
-	reason, todo := diagnoseDaemonDown(ctx, paths, err)
+	offline := readOfflineStatus(ctx, paths, err)
 	_, stateErr := config.LoadState(paths)
 	if isNode := stateErr == nil || errors.Is(stateErr, syscall.EIO); isNode && errors.Is(err, api.ErrNotRunning) {
-		return pluginResult{state: pluginCritical, text: withFirstRemedy(reason, todo)}
+		return pluginResult{state: pluginCritical, text: withFirstRemedy(offline.reason, offline.todo)}
 	}
-	return pluginResult{state: pluginUnknown, text: withFirstRemedy(reason, todo)}
+	return pluginResult{state: pluginUnknown, text: withFirstRemedy(offline.reason, offline.todo)}
 }
 
 func withFirstRemedy(text string, todo []string) string {

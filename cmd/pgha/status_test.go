@@ -175,9 +175,10 @@ Read-only   10.0.0.1:5433  10.0.0.2:5433
 }
 
 func TestShowOfflineStatus(t *testing.T) {
-	state := config.State{ClusterID: "0b3e", ClusterName: "shop", Node: "n1", Role: cluster.RoleData, Phase: config.PhaseReady}
+	state := config.State{ClusterID: "0b3e", ClusterName: "shop", Node: "n1", Role: cluster.RoleWitness, Phase: config.PhaseReady}
 	cfg := config.Default()
 	cfg.Cluster, cfg.Name, cfg.Address = "shop", "n1", netip.MustParseAddr("10.0.0.1")
+	cfg.Role = state.Role // needs no programs of this machine
 	damaged := "state.json"
 	if os.Geteuid() != 0 {
 		damaged = "sudo pgha status" // only root sees why the state is unreadable
@@ -189,13 +190,12 @@ func TestShowOfflineStatus(t *testing.T) {
 		want       []string
 	}{
 		{"no node", func(config.Paths) error { return nil }, api.ErrNotRunning, []string{"pgha init", "pgha join TOKEN"}},
-		{"a node", func(p config.Paths) error { return errors.Join(state.Save(p), cfg.Save(p.Config())) }, api.ErrNotRunning,
-			[]string{`pgha is not running on this host, which is the data node "n1" of cluster "shop"`,
-				"start it: pgha run", "ask another node"}},
-		{"a node that failed", func(p config.Paths) error {
-			line := `{"level":"ERROR","msg":"cannot start","component":"pgha","err":"no majority"}` + "\n"
-			return errors.Join(state.Save(p), cfg.Save(p.Config()), os.WriteFile(p.DaemonLog(), []byte(line), 0o600))
-		}, api.ErrNotRunning, []string{"its last error: cannot start: no majority"}},
+		{"a node", func(p config.Paths) error {
+			oldError := `{"level":"ERROR","msg":"problem","component":"pgha","err":"unrelated"}` + "\n"
+			return errors.Join(state.Save(p), cfg.Save(p.Config()), os.WriteFile(p.DaemonLog(), []byte(oldError), 0o600))
+		}, api.ErrNotRunning,
+			[]string{`pgha is not running on this host, which is the witness node "n1" of cluster "shop"`,
+				"it cannot start: ", "ask another node"}},
 		{"a node that cannot read its configuration", func(p config.Paths) error {
 			return errors.Join(state.Save(p), os.WriteFile(p.Config(), []byte("name: n1\nnmae: n1\n"), 0o600))
 		}, api.ErrNotRunning, []string{"it cannot start: ", `pgha.yml:2: key "nmae": there is no such key`}},
@@ -203,7 +203,7 @@ func TestShowOfflineStatus(t *testing.T) {
 			api.ErrNotRunning, []string{damaged}},
 		{"a daemon that does not answer", func(p config.Paths) error { return state.Save(p) },
 			errors.Join(errors.New("get"), context.DeadlineExceeded),
-			[]string{"pgha is running on this host but has not answered within 15s", "pgha logs", "ask another node"}},
+			[]string{"pgha is running on this host but does not answer", "pgha logs", "ask another node"}},
 		{"an unknown trouble", func(p config.Paths) error { return state.Save(p) }, errors.New("it hangs"), []string{"it hangs"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -229,6 +229,9 @@ func TestShowOfflineStatus(t *testing.T) {
 						t.Errorf("JSON %q: %v", out, err)
 					}
 					out = v.Verdict + strings.Join(v.ToDo, "\n")
+				}
+				if strings.Contains(out, "unrelated") {
+					t.Errorf("status quotes the log: %s", out)
 				}
 				for _, want := range tc.want {
 					if !strings.Contains(out, want) {

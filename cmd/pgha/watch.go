@@ -32,7 +32,8 @@ func watchCluster(c *cli.Context) error {
 	o := watch.Options{
 		Daemon: api.NewLocal(paths),
 		Explain: func(ctx context.Context, err error) (string, []string) {
-			return diagnoseDaemonDown(ctx, paths, err)
+			s := readOfflineStatus(ctx, paths, err)
+			return s.reason, s.todo
 		},
 		Plan: func(ctx context.Context, kind string, request any) (api.Plan, error) {
 			p, err := fetchPlan(ctx, api.Op[any, any](kind), request)

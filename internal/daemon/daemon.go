@@ -46,6 +46,8 @@ type Options struct {
 	Foreground bool
 	// Image is the state inherited across a re-exec ([upgrade.LoadImage]), or nil.
 	Image *upgrade.Image
+	// Repaired describes the repairs of [install.RestoreIdentity], for an event.
+	Repaired []string
 	// Bundle, if set, writes this node's part of a support report, without secrets.
 	Bundle func(ctx context.Context, w io.Writer) error
 	// Doctor, if set, runs diagnostics on request.
@@ -58,13 +60,13 @@ type Options struct {
 type Daemon struct {
 	*node.Node
 	// Server authenticates callers of the API and the web page.
-	Server            *server.Server
-	opts              Options
-	image             *upgrade.Image
-	started           time.Time
-	cancelRun         context.CancelCauseFunc
-	owners            install.Owners
-	permissionRepairs []string // file modes and owners that Open fixed
+	Server      *server.Server
+	opts        Options
+	image       *upgrade.Image
+	started     time.Time
+	cancelRun   context.CancelCauseFunc
+	owners      install.Owners
+	fileRepairs []string // what the start has repaired
 
 	features  []ops.Feature       // nil until assemble
 	scheduler *schedule.Scheduler // nil until assemble

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -35,11 +36,14 @@ type Doctor interface {
 	Examine(ctx context.Context, n *Daemon) (any, error)
 	// Diagnose evaluates the whole cluster.
 	Diagnose(ctx context.Context, n *Daemon) (any, error)
+	// FindCause returns why this node's programs cannot start, or nil. symptoms is the output of what has failed, if anything.
+	FindCause(ctx context.Context, n *Daemon, symptoms string) error
 }
 
 func (d *Daemon) doctorFeature() ops.Feature {
 	return ops.Feature{
-		Tasks: func() { examineTask.Register(d.Node, d.examine) },
+		Tasks:    func() { examineTask.Register(d.Node, d.examine) },
+		DataJobs: []schedule.Job{causeJob(d.Node, d.isFailing, d.startFailure, d.findCause)},
 		Endpoints: []node.Endpoint{
 			examineTask.Endpoint(d.Node, node.Members),
 			node.Readers.Allow("GET "+pathDoctor, d.doctorHandler),

@@ -269,7 +269,8 @@ func FuzzOperation(f *testing.F) {
 			return // the API passes on only valid JSON
 		}
 		o := ops.NewRun(kind, "root@n1", discardLog(), func(api.OperationLine) {})
-		if _, err := spec.Run(t.Context(), n.Node, o, req); err == nil {
+		hasNothingToDo := kind == string(api.OpRepairPostgres) // no server runs
+		if _, err := spec.Run(t.Context(), n.Node, o, req); err == nil && !hasNothingToDo {
 			t.Errorf("%s is done without etcd", kind)
 		}
 		n.holds.UnblockStarts()

@@ -35,8 +35,10 @@ func (d *Daemon) upgradeDeps() upgrade.Deps {
 			return d.lastReconcile
 		},
 		HostProblems: func() []string {
-			keys := append([]string{"other firewall", "source address", api.CodePrimaryPath.Label()}, floating.HostProblems...)
+			keys := append([]string{"other firewall", "source address", subjectPrograms, api.CodePrimaryPath.Label()},
+				floating.HostProblems...)
 			keys = append(keys, databases.SlotProblems...)
+			keys = append(keys, databases.LockoutProblem)
 			keys = append(keys, startcheck.HostProblems...)
 			if d.databases != nil {
 				keys = append(keys, d.databases.DependencyProblemKeys()...)

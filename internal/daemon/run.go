@@ -59,7 +59,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 	}
 
 	d.Event(api.EventRestart, d.Config.Name, api.ActorPgha, "pgha %s has started", api.Version)
-	startcheck.ReportRepairs(d.Node, d.permissionRepairs)
+	startcheck.ReportRepairs(d.Node, d.fileRepairs)
 	// Adopt the previous daemon's children before any step that can block: Patroni must not be without etcd for long.
 	d.programs.Adopt(ctx)
 	// The unit is ready once the daemon can report its status. A missing quorum must not make systemd restart it.

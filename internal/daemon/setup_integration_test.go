@@ -103,8 +103,8 @@ func TestOpenRefuses(t *testing.T) {
 		change func(t *testing.T, p config.Paths, s config.State)
 		want   func(s config.State) []string // error substrings
 	}{
-		{"no node", func(t *testing.T, p config.Paths, s config.State) { remove(t, p.State()) },
-			func(config.State) []string { return []string{"pgha init", "pgha join"} }},
+		{"no state", func(t *testing.T, p config.Paths, s config.State) { remove(t, p.State()) },
+			func(config.State) []string { return []string{"state.json is missing", "pgha reset --force"} }},
 		{"damaged state", func(t *testing.T, p config.Paths, s config.State) { writeFile(t, p.State(), "{") },
 			func(config.State) []string { return []string{"state.json"} }},
 		{"empty state", func(t *testing.T, p config.Paths, s config.State) { writeFile(t, p.State(), "{}") },
@@ -130,12 +130,12 @@ func TestOpenRefuses(t *testing.T) {
 			func(t *testing.T, p config.Paths, s config.State) { edit(t, p.Config(), "role: data", "role: witness") },
 			func(config.State) []string { return []string{"witness node", "data node"} }},
 		{"CA missing", func(t *testing.T, p config.Paths, s config.State) { remove(t, config.CAPath(p)) },
-			func(config.State) []string { return []string{"ca.crt", "restore it", "pgha reset --force"} }},
+			func(config.State) []string { return []string{"ca.crt", "no spare copy", "pgha reset --force"} }},
 		{"certificate missing", func(t *testing.T, p config.Paths, s config.State) { remove(t, p.PKI()+"/postgres.pem") },
-			func(config.State) []string { return []string{"postgres.pem", "restore it"} }},
+			func(config.State) []string { return []string{"postgres.pem", "no spare copy"} }},
 		{"CA of another cluster", func(t *testing.T, p config.Paths, s config.State) { copyOther(t, p, "ca.crt") },
 			func(s config.State) []string {
-				return []string{otherState.ClusterID, s.ClusterID, "put this node's own files back"}
+				return []string{otherState.ClusterID, s.ClusterID, "ca.crt"}
 			}},
 		{"certificate of another cluster", func(t *testing.T, p config.Paths, s config.State) { copyOther(t, p, "node.pem") },
 			func(s config.State) []string { return []string{"node.pem", otherState.ClusterID, s.ClusterID} }},

@@ -42,6 +42,8 @@ type Peers struct {
 	archived   string
 	archivedAt time.Time
 
+	evidence map[string]*api.Evidence // see LastEvidence
+
 	clocks map[string]clockReading
 	stated map[string]netip.Addr // see StatedAddresses
 }
@@ -212,6 +214,7 @@ func (p *Peers) RecordReports(reports map[string]api.Report) {
 			p.archived, p.archivedAt = r.Postgres.Archive.Last, r.At
 		}
 		reports[name], p.last[name] = r, r
+		p.recordEvidence(name, r.Postgres)
 		p.recordAnswer(name, true)
 		p.n.rememberRepository(name, r.Repository)
 		if !r.Started.Equal(p.diskNotices[name].Started) {
@@ -263,6 +266,25 @@ func (p *Peers) LastReport(name string) api.Report {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.last[name]
+}
+
+// recordEvidence ignores the report of a stopped or starting server, which says nothing about the commits that it has acknowledged.
+func (p *Peers) recordEvidence(name string, r api.PostgresReport) {
+	isInspected := r.Evidence != nil && r.Evidence.Looked
+	if !isInspected && r.Role != api.Primary {
+		return
+	}
+	if p.evidence == nil {
+		p.evidence = map[string]*api.Evidence{}
+	}
+	p.evidence[name] = r.Evidence
+}
+
+// LastEvidence returns the settings with which a member's PostgreSQL last ran, or nil. A reboot of that member does not clear them.
+func (p *Peers) LastEvidence(name string) *api.Evidence {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.evidence[name]
 }
 
 // LastArchivedWAL returns the newest WAL file that the last primary among the peers reported as archived, or "".

@@ -12,6 +12,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/poll"
 	"pgha/internal/base/reasons"
+	"pgha/internal/base/remedy"
 )
 
 // problem is the condition of a failing component.
@@ -27,13 +28,18 @@ var numberRE = regexp.MustCompile(`\b(\d[\d.]*(h|ms|m|s)?)+\b|\.tmp-\w+`)
 func (n *Node) Problem(code api.Code, err error) { n.RecordCondition(api.Condition{Code: code}, err) }
 
 // RecordCondition is [Node.Problem] with the optional fields of c, such as the subject, severity and remedy. A subject replaces the
-// code's label and title. The reason is that of err. An event is logged when the condition begins, changes or ends.
+// code's label and title. The reason is that of err, and so is the remedy if err has a command ([remedy.With]). An event is logged
+// when the condition begins, changes or ends.
 func (n *Node) RecordCondition(c api.Condition, err error) {
 	label, detail := cmp.Or(c.Subject, c.Code.Label()), ""
 	title := cmp.Or(c.Subject, c.Code.Title())
 	if err != nil {
-		detail = err.Error() + api.Because(c.Remedy)
-		c.Node, c.Message, c.Text = n.Config.Name, title+": "+err.Error(), title+": "+detail
+		cause, command := remedy.Split(err)
+		if command != "" {
+			c.Remedy, c.Command = command, command
+		}
+		detail = cause + api.Because(c.Remedy)
+		c.Node, c.Message, c.Text = n.Config.Name, title+": "+cause, title+": "+detail
 		c.Severity, c.Remedy = cmp.Or(c.Severity, c.Code.Severity()), cmp.Or(c.Remedy, "pgha logs")
 		c.Reason = reasons.Of(err)
 	}

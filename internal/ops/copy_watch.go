@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,7 +84,7 @@ func (w *CopyWatch) observeReplica(ctx context.Context, m api.MemberStatus) erro
 	return nil
 }
 
-// WhileCopying runs wait beside a [CopyWatch] for each named node, and ends it if a copy keeps failing.
+// WhileCopying runs wait beside a [CopyWatch] and an [ExitWatch] for each named node, and ends it if a copy or a start keeps failing.
 func WhileCopying(ctx context.Context, n *node.Node, run *Run, names []string, wait func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
@@ -91,7 +92,7 @@ func WhileCopying(ctx context.Context, n *node.Node, run *Run, names []string, w
 	err := wait(ctx)
 	cancel(nil)
 	watching.Wait()
-	if cause := context.Cause(ctx); err != nil && errors.Is(cause, ErrCopyFails) {
+	if cause := context.Cause(ctx); err != nil && (errors.Is(cause, ErrCopyFails) || errors.Is(cause, ErrKeepsFailing)) {
 		return cause
 	}
 	return err
@@ -99,6 +100,7 @@ func WhileCopying(ctx context.Context, n *node.Node, run *Run, names []string, w
 
 func watchCopies(ctx context.Context, n *node.Node, run *Run, names []string) error {
 	watches := make([]CopyWatch, len(names))
+	exits := slices.Repeat([]ExitWatch{{DatabaseOnly: true}}, len(names))
 	for poll.Sleep(ctx, copyWatchInterval) {
 		s := n.Status(ctx)
 		for i, name := range names {
@@ -106,7 +108,7 @@ func watchCopies(ctx context.Context, n *node.Node, run *Run, names []string) er
 			for _, text := range news {
 				run.send(api.OperationLine{Step: name + ": warning: " + text}) // the current step continues
 			}
-			if err != nil {
+			if err := cmp.Or(err, exits[i].Observe(s, name, time.Now())); err != nil {
 				return err
 			}
 		}

@@ -25,7 +25,7 @@ import (
 	"pgha/tests/kit/must"
 )
 
-var errInjected = errors.New("injected failure")
+var errInjected, errDiagnosis = errors.New("injected failure"), errors.New("the daemon's error")
 
 const dataSecret, witnessSecret = "0123456789abcdefghijklmnopqrstuvwxyz", "zyxwvutsrqponmlkjihgfedcba9876543210"
 
@@ -49,6 +49,7 @@ func newFakeHost(t *testing.T) *fakeHost {
 	h.unit = systemd.UnitState{LoadState: "loaded", UnitFileState: "enabled", ActiveState: "active"}
 	paths := config.Paths{Etc: dir + "/etc", Lib: dir + "/lib", Run: dir + "/run", Log: dir + "/log"}
 	h.Setup = &Setup{Prompter: h, Paths: paths, sys: h.fakeSystem()}
+	h.Diagnose = func(context.Context) error { return errDiagnosis }
 	t.Cleanup(func() { h.Unlock(nil) })
 	return h
 }

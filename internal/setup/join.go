@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
+	"pgha/internal/base/remedy"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
@@ -36,11 +38,34 @@ func (s *Setup) Join(ctx context.Context, o JoinOptions, tok cluster.Token) erro
 			cluster.RoleWitness: "run pgha join --witness TOKEN", cluster.RoleData: "run pgha join TOKEN, without --witness"}[tok.Role])
 	}
 	matches := func(st config.State) bool { return st.Role == o.Role && st.ClusterID == tok.ClusterID }
+	if state, err := config.LoadState(s.Paths); err == nil && matches(state) && s.replacesLocalNode(ctx, state, o, tok) {
+		return remedy.With(fmt.Errorf("this token is for a new node, but this host still has the files of the old node %s. "+
+			"Move them aside, then repeat the join", state.Node), "pgha reset --force")
+	}
 	if done, err := s.repeatIfNode(ctx, o.Name, matches); done {
 		return err
 	}
 	o.started = time.Now()
 	return s.joinCluster(ctx, o, tok, s.report)
+}
+
+// replacementCheckTimeout limits the wait for the cluster. Without an answer, a join on a node counts as a repeat.
+const replacementCheckTimeout = 10 * time.Second
+
+// replacesLocalNode reports whether the cluster would admit a new node under the name of this host's node. It does so only for a token
+// of pgha member replace, or after the node's removal. Automation may repeat a join with an ordinary new token.
+func (s *Setup) replacesLocalNode(ctx context.Context, state config.State, o JoinOptions, tok cluster.Token) bool {
+	if state.Phase != config.PhaseReady || state.TokenID == tok.ID || time.Now().After(tok.Expires) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, replacementCheckTimeout)
+	defer cancel()
+	o.Name, o.Address, o.Wait = state.Node, cmp.Or(o.Address, sourceAddress(tok.Addrs)), 0
+	cfg, err := s.nodeConfig(o.NodeOptions, o.Role)
+	if err != nil {
+		return false
+	}
+	return s.sys.checkJoin(ctx, tok, install.NewJoiner(s.Paths, cfg, tok, nil).PreflightRequest, s.retryOptions(o)) == nil
 }
 
 // JoinWithSecret asks the servers for the token that belongs to a shared secret, and joins their cluster.

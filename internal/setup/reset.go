@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"pgha/internal/base/apt"
@@ -30,6 +31,7 @@ type ResetResult struct {
 	MovedTo     string `json:"moved_to"`
 	Node        string `json:"node"`
 	PostgresOff bool   `json:"-"` // PostgresOffNotice applies
+	StillMember bool   `json:"-"` // the other nodes have not learnt of the reset
 }
 
 // PostgresOffNotice explains why a reset does not restart the PostgreSQL service whose data was adopted.
@@ -50,6 +52,7 @@ func (s *Setup) Reset(ctx context.Context, o ResetOptions) (r ResetResult, err e
 	if err := s.Confirm(describeReset(s.Paths, state, aside) + "Continue?"); err != nil {
 		return r, err
 	}
+	stillMember := state.Phase == "" && state.Node != "" // its state is damaged
 	switch {
 	case state.Phase != config.PhaseReady:
 	case state.Removed != nil:
@@ -63,9 +66,12 @@ func (s *Setup) Reset(ctx context.Context, o ResetOptions) (r ResetResult, err e
 		}
 		if err != nil {
 			s.Progress("the cluster was not notified: %v", err)
+			stillMember = true
 		}
 	}
-	return s.resetHost(ctx, state, aside)
+	r, err = s.resetHost(ctx, state, aside)
+	r.StillMember = stillMember
+	return r, err
 }
 
 // Leave is like Reset, but requires a complete member that leaves its cluster successfully.
@@ -105,7 +111,22 @@ func (s *Setup) lockNode(ctx context.Context, command string, force bool) (confi
 	if err != nil && !force {
 		return state, fmt.Errorf("%w (pgha reset --force ignores this error)", err)
 	}
+	if err != nil {
+		state.Adopted = findAdopted(s.Paths)
+	}
 	return state, nil
+}
+
+// findAdopted returns the adopted data directory of a node whose state is lost, or "". The old service must not start on stale data.
+func findAdopted(paths config.Paths) string {
+	if spare, err := config.LoadSpareState(paths); err == nil && !spare.Restored {
+		return spare.Adopted
+	}
+	cfg, _ := config.Load(paths.Config()) // it may be lost too
+	if strings.HasPrefix(cfg.Postgres.DataDir, paths.Lib+"/") {
+		return ""
+	}
+	return cfg.Postgres.DataDir
 }
 
 // describeReset lists the changes that resetHost makes.
@@ -133,7 +154,8 @@ func adoptedDataIsStale(paths config.Paths, state config.State) bool {
 		return false
 	}
 	members, err := config.CachedMembers(paths)
-	return err != nil || state.Removed != nil ||
+	isUnknown := err != nil || state.Phase == "" && len(members) == 0
+	return isUnknown || state.Removed != nil ||
 		slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Role == cluster.RoleData && m.Name != state.Node })
 }
 

@@ -57,6 +57,16 @@ func TestResetWithoutValidState(t *testing.T) {
 	h.expect(err, "", "confirm stop move")
 }
 
+func TestFindAdoptedReadsSpare(t *testing.T) {
+	paths := config.Paths{Etc: t.TempDir(), Lib: t.TempDir()}
+	must.Succeed(t, os.Mkdir(paths.Spares(), 0o700))
+	must.Succeed(t, config.State{ClusterID: "c", Node: "n1", Adopted: "/data"}.Save(paths))
+	must.Succeed(t, os.Remove(paths.State()))
+	if got := findAdopted(paths); got != "/data" {
+		t.Errorf("got %q, want /data", got)
+	}
+}
+
 func TestAdoptedDataIsStale(t *testing.T) {
 	n1, n2 := cluster.Member{Name: "n1", Role: cluster.RoleData}, cluster.Member{Name: "n2", Role: cluster.RoleData}
 	w := cluster.Member{Name: "w", Role: cluster.RoleWitness}
@@ -70,6 +80,7 @@ func TestAdoptedDataIsStale(t *testing.T) {
 		{"adopted, and alone", config.State{Adopted: "/data"}, []cluster.Member{n1, w}, false},
 		{"adopted, with a replica", config.State{Adopted: "/data"}, []cluster.Member{n1, n2, w}, true},
 		{"adopted, and replaced meanwhile", config.State{Adopted: "/data", Removed: &config.Removal{}}, nil, true},
+		{"adopted, with its state and members lost", config.State{Adopted: "/data"}, nil, true},
 		{"restored from backups", config.State{Adopted: "/data", Restored: true}, []cluster.Member{n1, n2}, false},
 	} {
 		paths := config.DefaultPaths()

@@ -118,7 +118,7 @@ func (r *restoreRun) listBackups(ctx context.Context, engine pgbackrest.Runner) 
 	switch refusal, ok := errors.AsType[*pgbackrest.Error](err); {
 	case !ok:
 		return info.Backups, err
-	case r.Key.Local && strings.Contains(refusal.Output, "Permission denied"):
+	case r.Key.Local && pgbackrest.DeniedPath(err) != "":
 		return nil, fmt.Errorf("the user postgres cannot read the backups: let it enter the directories above them, and run: "+
 			"chown postgres: %s %[2]s && chown -R postgres: %[2]s/archive %[2]s/backup", filepath.Dir(r.Key.LocalDir()), r.Key.LocalDir())
 	case refusal.IsKeyRejected():

@@ -39,6 +39,8 @@ type Setup struct {
 	PGDG    apt.PGDG // the source of a PostgreSQL version that apt lacks
 	// Foreground runs the daemon in this process. If it is nil, the daemon runs as a systemd unit.
 	Foreground func(context.Context) error
+	// Diagnose returns why the daemon is down, with a remedy.
+	Diagnose func(context.Context) error
 
 	sys      system
 	lock     *config.SetupLock // nil unless this command holds it

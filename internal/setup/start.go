@@ -1,7 +1,9 @@
 package setup
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -11,6 +13,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
+	"pgha/internal/node/programs"
 	"pgha/systemd"
 )
 
@@ -36,7 +39,8 @@ func (s *Setup) startNode(ctx context.Context, wait func(context.Context) (api.S
 		return err
 	}
 	s.Progress("installing and starting pgha.service")
-	if err := s.sys.startUnit(ctx, s.Paths, bin); err != nil {
+	// systemd repeats a failed start. The wait tells a single exit from a lasting cause, and names it.
+	if err := s.sys.startUnit(ctx, s.Paths, bin); err != nil && !errors.Is(err, systemd.ErrJobFailed) {
 		return err
 	}
 	s.Unlock(nil) // the next command finds a complete node
@@ -54,12 +58,9 @@ func (s *Setup) newResult(status api.Status, changed bool) Result {
 func startUnit(ctx context.Context, paths config.Paths, bin string) error {
 	cfg, err := config.Load(paths.Config())
 	if err != nil {
-		return err
+		return cmp.Or(install.CheckStart(paths), err) // it has the remedy
 	}
-	if err := systemd.Install(ctx, install.BuildUnit(paths, cfg, bin)); err != nil {
-		return err
-	}
-	if err := systemd.InstallFirewall(ctx, bin, paths.FirewallBoot()); err != nil {
+	if err := programs.WriteUnits(ctx, paths, bin); err != nil {
 		return err
 	}
 	// A node that has run before has a saved policy. Its ufw may be maintained by hand, and no plan has announced a change.
@@ -137,6 +138,6 @@ func (s *Setup) isRunning(ctx context.Context) (bool, error) {
 		return err == nil, nil
 	}
 	u, err := s.sys.unitState(ctx)
-	installed := u.LoadState == "loaded" && u.UnitFileState == "enabled" && u.Lost == ""
+	installed := u.LoadState == "loaded" && u.UnitFileState == "enabled" && u.Lost == "" && len(u.Damage) == 0
 	return installed && u.ActiveState != "inactive" && u.ActiveState != "failed", err
 }

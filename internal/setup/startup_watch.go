@@ -2,7 +2,9 @@ package setup
 
 import (
 	"context"
+	"fmt"
 	"strings"
+	"time"
 
 	"pgha/api"
 	"pgha/internal/base/stall"
@@ -13,6 +15,7 @@ import (
 // startupWatch follows the copy and the recovery of the local node through its status.
 type startupWatch struct {
 	copying               ops.CopyWatch
+	exits                 ops.ExitWatch
 	status                api.Status
 	localWork, leaderWork stall.Probe // a copy waits for the primary's checkpoint
 }
@@ -24,7 +27,8 @@ func newStartupWatch() *startupWatch {
 	return w
 }
 
-// observe reports progress to ctx, and prints the warnings that the caller's next line lacks. It fails if the copy keeps failing.
+// observe reports progress to ctx, and prints the warnings that the caller's next line lacks. It fails if the copy or a program
+// keeps failing.
 func (w *startupWatch) observe(ctx context.Context, out Prompter, status api.Status, nextLine string) error {
 	w.status = status
 	if w.localWork(ctx) || w.leaderWork(ctx) {
@@ -36,5 +40,8 @@ func (w *startupWatch) observe(ctx context.Context, out Prompter, status api.Sta
 			out.Progress("warning: %s", text)
 		}
 	}
-	return err
+	if err != nil {
+		return fmt.Errorf("%w: pgha status, pgha logs", err)
+	}
+	return w.exits.Observe(status, status.SeenBy, time.Now())
 }

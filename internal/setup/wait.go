@@ -21,7 +21,7 @@ func (s *Setup) waitStatus(ctx context.Context, limit time.Duration, done func(a
 	ctx, cancel := stall.WithLimit(ctx, limit)
 	defer cancel()
 	local, missing := api.NewLocal(s.Paths), "waiting for the daemon to start"
-	startup := newStartupWatch()
+	startup, daemon := newStartupWatch(), daemonWatch{}
 	for {
 		attempt, stop := context.WithTimeout(ctx, 10*time.Second)
 		status, err := local.Status(attempt)
@@ -36,20 +36,39 @@ func (s *Setup) waitStatus(ctx context.Context, limit time.Duration, done func(a
 				return status, nil
 			}
 			if err := startup.observe(ctx, s, status, missing); err != nil {
-				return status, fmt.Errorf("%w: pgha status, pgha logs", err)
+				return status, err
 			}
+		case s.hasUnitFailed(ctx, &daemon):
+			return status, s.Diagnose(ctx)
 		case !errors.Is(err, api.ErrNotRunning) && ctx.Err() == nil:
 			missing = err.Error()
 		}
 		s.Progress("%s", waitingText(missing))
 		if !poll.Sleep(ctx, 300*time.Millisecond) {
-			if errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.Is(context.Cause(ctx), stall.ErrStalled) {
-				return status, fmt.Errorf("%w (%s). Startup continues in the background: pgha status, pgha logs",
-					context.Cause(ctx), missing)
-			}
-			return status, fmt.Errorf("interrupted (%s). Startup continues in the background: pgha status, pgha logs", missing)
+			return status, endOfWait(ctx, missing, startup.status.SeenBy != "")
 		}
 	}
+}
+
+// hasUnitFailed is false while systemd does not answer, which a busy host can cause.
+func (s *Setup) hasUnitFailed(ctx context.Context, watch *daemonWatch) bool {
+	if s.Foreground != nil {
+		return false // its exit ends the command
+	}
+	unit, err := s.sys.unitState(ctx)
+	return err == nil && watch.hasFailed(unit, time.Now())
+}
+
+// endOfWait returns the error for a wait whose context has ended. Only a daemon that has answered is known to continue.
+func endOfWait(ctx context.Context, missing string, hasAnswered bool) error {
+	reason := context.Cause(ctx)
+	if !errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.Is(reason, stall.ErrStalled) {
+		reason = errors.New("interrupted")
+	}
+	if !hasAnswered {
+		return fmt.Errorf("%w (%s). To see why: pgha status", reason, missing)
+	}
+	return fmt.Errorf("%w (%s). Startup continues in the background: pgha status, pgha logs", reason, missing)
 }
 
 // postgresLabel precedes the state of PostgreSQL in an unmet condition.

@@ -2,11 +2,9 @@ package apt
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os/exec"
-	"regexp"
 	"strings"
 	"time"
 
@@ -16,9 +14,6 @@ import (
 
 // lockTimeout bounds the wait for another apt, such as a background upgrade.
 const lockTimeout = 5 * time.Minute
-
-// lockedRE matches apt-get's lock contention errors.
-var lockedRE = regexp.MustCompile(`Could not get lock|Unable to lock directory`)
 
 // Command prepares a program that may run the package manager, which then asks no question and restarts no service.
 func Command(ctx context.Context, program string, args ...string) *exec.Cmd {
@@ -34,28 +29,18 @@ func aptGet(ctx context.Context, out io.Writer, verb string, args ...string) (er
 	// DPkg::Lock::Timeout does not cover the locks on the lists and the archive.
 	poll.Holds(ctx, 2*time.Second, lockTimeout, func() bool {
 		err = stream(Command(ctx, "apt-get", append(options, args...)...), out, "apt-get "+verb)
-		return err == nil || !lockedRE.MatchString(err.Error())
+		return !printed(err, lockedRE)
 	})
-	return err
+	return withRemedy(err)
 }
 
-// stream runs cmd and copies its output to out. An error includes the last lines.
+// stream runs cmd and copies its output to out. An error quotes the cause.
 func stream(cmd *exec.Cmd, out io.Writer, label string) error {
 	var all strings.Builder
 	both := io.MultiWriter(out, &all)
 	cmd.Stdout, cmd.Stderr = both, both
 	if err := cmd.Run(); err != nil {
-		lines := strings.Split(strings.TrimRight(all.String(), "\n"), "\n")
-		return fmt.Errorf("%s: %w:\n%s", label, err, strings.Join(lines[max(0, len(lines)-15):], "\n"))
+		return commandError{label, err, all.String()}
 	}
 	return nil
-}
-
-// query returns the output of a program that reads apt's configuration and changes nothing.
-func query(ctx context.Context, program string, args ...string) (string, error) {
-	out, err := run.Output(ctx, program, args...)
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
-		err = fmt.Errorf("%w\nCorrect apt's configuration until apt-get update succeeds", err)
-	}
-	return out, err
 }

@@ -29,12 +29,6 @@ DPkg::Tools::Options::%[1]s::Version "2";
 `, binary, HookTask, HookRefusal)
 }
 
-// HasHook reports whether HookPath exists.
-func HasHook() bool {
-	_, err := os.Stat(HookPath)
-	return err == nil
-}
-
 // WriteHook writes HookPath on a host with apt. The path of pgha's binary must need no quoting.
 func WriteHook(binary string) error {
 	if _, err := os.Stat(filepath.Dir(HookPath)); errors.Is(err, fs.ErrNotExist) {

@@ -30,7 +30,7 @@ create_main_cluster = false
 // InstallPackages installs packages non-interactively and copies apt-get's output to out. It creates no PostgreSQL cluster and
 // starts no PostgreSQL, Patroni, HAProxy or etcd service. Optional packages are skipped if they make the installation fail.
 //
-// It needs root and apt-get. An error includes the last lines of output. Canceling ctx sends SIGTERM to apt-get.
+// It needs root and apt-get. An error quotes the cause. Canceling ctx sends SIGTERM to apt-get.
 func InstallPackages(ctx context.Context, pkgs []Package, out io.Writer) error {
 	return InstallChecked(ctx, pkgs, nil, out, nil)
 }
@@ -41,11 +41,20 @@ func InstallChecked(ctx context.Context, pkgs []Package, pgdg *PGDG, out io.Writ
 	if len(pkgs) == 0 {
 		return nil
 	}
-	i := installer{dropIn: DropInPath, policy: policyGuard{path: policyPath}, pgdg: pgdg, check: check}
+	return installer{dropIn: DropInPath, policy: policyGuard{path: policyPath}, pgdg: pgdg, check: check}.installAsRoot(ctx, pkgs, out)
+}
+
+// Reinstall is like [InstallPackages] for a package whose program is missing, which dpkg may still list as installed.
+func Reinstall(ctx context.Context, name string, out io.Writer) error {
+	i := installer{dropIn: DropInPath, policy: policyGuard{path: policyPath}}
+	return i.installAsRoot(ctx, []Package{{Name: name}}, out, "--reinstall")
+}
+
+func (i installer) installAsRoot(ctx context.Context, pkgs []Package, out io.Writer, options ...string) error {
 	if !host.IsRoot() {
 		return fmt.Errorf("install %s: not root: run the command with sudo", joinNames(pkgs))
 	}
-	return i.install(ctx, pkgs, out)
+	return i.install(ctx, pkgs, out, options...)
 }
 
 // RemoveDropIn deletes the file at DropInPath, if any, so that the distribution's packages create clusters again.
@@ -109,7 +118,7 @@ func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, o
 	}
 	updateErr, err := i.updateLists(ctx, pkgs, out, timeoutOptions)
 	if err != nil {
-		return explainInstallError(pkgs, errors.Join(err, updateErr))
+		return explainInstallError(pkgs, err, updateErr)
 	}
 	pkgs, needed = limitPostgres(ctx, pkgs), limitPostgres(ctx, needed)
 	installOptions := append([]string{"--yes", "--no-install-recommends", allowHeld, "-o", "Dpkg::Options::=--force-confdef",
@@ -117,7 +126,7 @@ func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, o
 	install := func(pkgs []Package) error {
 		args := append(append(slices.Clone(installOptions), "--"), strings.Fields(joinNames(pkgs))...)
 		err := aptGet(ctx, out, "install", args...)
-		if err != nil && strings.Contains(err.Error(), "dpkg --configure -a") { // an installation was interrupted
+		if printed(err, interruptedRE) {
 			if err = finishInterrupted(ctx, out, installOptions); err == nil {
 				err = aptGet(ctx, out, "install", args...)
 			}
@@ -131,7 +140,7 @@ func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, o
 		}
 	}
 	if err != nil {
-		return explainInstallError(pkgs, errors.Join(err, updateErr))
+		return explainInstallError(pkgs, err, updateErr)
 	}
 	return nil
 }
@@ -156,19 +165,11 @@ func (i installer) updateLists(ctx context.Context, pkgs []Package, out io.Write
 	return updateErr, err
 }
 
-func explainInstallError(pkgs []Package, err error) error {
-	if noMirrorRE.MatchString(err.Error()) {
-		return fmt.Errorf("install %s: %w\nA mirror does not answer: this host needs outbound access (a NAT gateway or an apt proxy), "+
-			"a reachable mirror, or an image that includes these packages", joinNames(pkgs), err)
-	}
-	return fmt.Errorf("install %s: %w", joinNames(pkgs), err)
-}
-
 // allowHeld lets apt-get change requested packages that are on hold. It also clears their hold.
 const allowHeld = "--allow-change-held-packages"
 
 func listHolds(ctx context.Context) ([]string, error) {
-	list, err := query(ctx, "apt-mark", "showhold")
+	list, err := run.Output(ctx, "apt-mark", "showhold")
 	if err != nil {
 		return nil, fmt.Errorf("list held apt packages: %w", err)
 	}
@@ -210,9 +211,6 @@ func finishInterrupted(ctx context.Context, out io.Writer, options []string) err
 }
 
 var needsReinstallRE = regexp.MustCompile(`(?m)^..R (\S+)$`)
-
-// noMirrorRE matches apt-get's network errors.
-var noMirrorRE = regexp.MustCompile(`Temporary failure resolving|Could not resolve|Could not connect|Cannot initiate the connection|Connection timed out|Network is unreachable`)
 
 // limitPostgres replaces the metapackage postgresql if it would install an unsupported version, as PGDG's does after a
 // new major release. apt's lists must be current.

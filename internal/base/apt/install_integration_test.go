@@ -33,7 +33,7 @@ func TestHasEtcdClient(t *testing.T) {
 		content string
 		want    bool
 	}{
-		"without": {"#!/usr/bin/python3 -S\nimport patroni\n", false}, // -S: no site packages, so no etcd
+		"without": {"#!/bin/false\nimport patroni\n", false}, // exits as a Python without the module does
 		"gone":    {"#!/no/such/python\n", false},
 		"empty":   {"", false},
 		"binary":  {"\x7fELF...\n", true},

@@ -209,12 +209,12 @@ case "$*" in *"$TEST_FAIL"*) echo "E: cannot $TEST_FAIL" >&2; exit 100;; esac
 	if err == nil {
 		t.Fatal("install failed without an error")
 	}
-	for _, part := range []string{"install postgresql haproxy: apt-get install: exit status 100", "line 100\nE: cannot install"} {
+	for _, part := range []string{"install postgresql haproxy: apt-get install: exit status 100", "line 100; E: cannot install"} {
 		if !strings.Contains(err.Error(), part) {
 			t.Errorf("error does not say %q:\n%v", part, err)
 		}
 	}
-	if strings.Contains(err.Error(), "line 10\n") {
+	if strings.Contains(err.Error(), "line 10;") {
 		t.Errorf("error carries all of the output:\n%v", err)
 	}
 	if _, err := os.Lstat(i.policy.path); err == nil {

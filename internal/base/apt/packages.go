@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pgha/internal/base/host"
+	"pgha/internal/base/python"
 	"pgha/internal/base/run"
 )
 
@@ -96,6 +97,6 @@ func hasEtcdClient(patroni string) bool {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	cmd := run.Command(ctx, interpreter[0], append(interpreter[1:], "-c", "import patroni.dcs.etcd3, idna")...)
+	cmd := run.Command(ctx, interpreter[0], append(interpreter[1:], python.Args("import patroni.dcs.etcd3, idna")...)...)
 	return cmd.Run() == nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
+	"pgha/internal/base/run"
 )
 
 // DefaultPGDGMirror is the address of the PostgreSQL project's apt repository.
@@ -84,7 +85,7 @@ func (p PGDG) readKey(ctx context.Context, out io.Writer) (path string, key []by
 // addSource adds the repository to apt's sources, unless the operator has done so.
 func (p PGDG) addSource(ctx context.Context, written *fileChanges, out io.Writer) error {
 	suite := host.LocalSystem().Codename + "-pgdg"
-	list, err := query(ctx, "apt-get", "indextargets", "--no-release-info", "--format", "$(SOURCESENTRY)", "Release: "+suite)
+	list, err := run.Output(ctx, "apt-get", "indextargets", "--no-release-info", "--format", "$(SOURCESENTRY)", "Release: "+suite)
 	if err != nil {
 		return fmt.Errorf("list apt sources: %w", err)
 	}

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"pgha/internal/base/host"
+	"pgha/internal/base/run"
 )
 
 // OlderReleaseFor returns the Debian release that ships a PostgreSQL major version, if it is older than the system s.
@@ -94,7 +95,7 @@ func addSources(ctx context.Context, names []string, pgdg *PGDG, written *fileCh
 // indexTargets lists apt's sources from Debian itself, one per line: mirror, release, component and keys. Other vendors use the
 // same release and component names.
 func indexTargets(ctx context.Context) (string, error) {
-	return query(ctx, "apt-get", "indextargets", "--format", "$(REPO_URI) $(RELEASE) $(COMPONENT) $(SIGNED_BY)",
+	return run.Output(ctx, "apt-get", "indextargets", "--format", "$(REPO_URI) $(RELEASE) $(COMPONENT) $(SIGNED_BY)",
 		"Identifier: Packages", "Origin: Debian")
 }
 

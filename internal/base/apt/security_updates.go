@@ -15,6 +15,7 @@ import (
 	"pgha/internal/base/host"
 	"pgha/internal/base/poll"
 	"pgha/internal/base/reasons"
+	"pgha/internal/base/run"
 )
 
 // RebootRequiredPath exists from an update that requires a reboot until that reboot.
@@ -38,7 +39,7 @@ var serverOrigins = []string{"origin=apt.postgresql.org", "origin=Debian,label=D
 // SecurityUpdates returns the pending security updates as NAME=VERSION, without updating apt's lists. It omits packages on
 // hold, pgha, and new major versions of the cluster's packages.
 func SecurityUpdates(ctx context.Context) ([]string, error) {
-	simulation, err := query(ctx, "apt-get", "--simulate", "-o", "APT::Get::Always-Include-Phased-Updates=true", "dist-upgrade")
+	simulation, err := run.Output(ctx, "apt-get", "--simulate", "-o", "APT::Get::Always-Include-Phased-Updates=true", "dist-upgrade")
 	var names []string
 	for _, m := range upgradableRE.FindAllStringSubmatch(simulation, -1) {
 		names = append(names, m[1])
@@ -46,11 +47,11 @@ func SecurityUpdates(ctx context.Context) ([]string, error) {
 	if err != nil || len(names) == 0 {
 		return nil, err
 	}
-	indexes, err := query(ctx, "apt-cache", "policy")
+	indexes, err := run.Output(ctx, "apt-cache", "policy")
 	if err != nil {
 		return nil, err
 	}
-	versions, err := query(ctx, "apt-cache", append([]string{"policy", "--"}, names...)...)
+	versions, err := run.Output(ctx, "apt-cache", append([]string{"policy", "--"}, names...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +135,7 @@ var unusedKernelRE = regexp.MustCompile(`(?m)^Remv (linux-(?:[a-z]+-)*(?:image|m
 
 // removeUnusedKernels keeps /boot from filling up. It leaves the other packages that apt considers unused.
 func removeUnusedKernels(ctx context.Context, out io.Writer) error {
-	simulation, err := query(ctx, "apt-get", "--simulate", "autoremove")
+	simulation, err := run.Output(ctx, "apt-get", "--simulate", "autoremove")
 	var names []string
 	for _, m := range unusedKernelRE.FindAllStringSubmatch(simulation, -1) {
 		names = append(names, m[1])

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"pgha/internal/base/reasons"
+	"pgha/internal/base/run"
 )
 
 // ErrPrimaryInUse means that an installation would replace files of the running primary, and changed nothing. New sessions would
@@ -25,7 +26,7 @@ func CheckSparesPrimary(ctx context.Context, major int, packages []string) error
 	}
 	// If apt cannot install the packages, the simulation lists nothing and the installation reports the cause.
 	args := append([]string{"--simulate", "--no-install-recommends", allowHeld, "install", "--"}, packages...)
-	simulation, _ := query(ctx, "apt-get", args...)
+	simulation, _ := run.Output(ctx, "apt-get", args...)
 	if names := replacedServerPackages(simulation, major); len(names) > 0 {
 		return fmt.Errorf("%w (%s): pgha upgrade postgres switches over first", ErrPrimaryInUse, strings.Join(names, ", "))
 	}

@@ -19,15 +19,9 @@ func UpdateExclusions() string {
 	return "Unattended-Upgrade::Package-Blacklist {\n  \"^" + strings.Join(HeldPackages, "\";\n  \"^") + "\";\n};\n"
 }
 
-// HasUpdateExclusions reports whether UpdateExclusionsPath exists.
-func HasUpdateExclusions() bool {
-	_, err := os.Stat(UpdateExclusionsPath)
-	return err == nil
-}
-
-// WriteUpdateExclusions writes UpdateExclusionsPath on a host with apt. An existing file is kept, so that the operator can edit it.
+// WriteUpdateExclusions writes UpdateExclusionsPath on a host with apt. A file with content is kept, so that the operator can edit it.
 func WriteUpdateExclusions() error {
-	if _, err := os.Stat(filepath.Dir(UpdateExclusionsPath)); err != nil || HasUpdateExclusions() {
+	if _, err := os.Stat(filepath.Dir(UpdateExclusionsPath)); err != nil || hasContent(UpdateExclusionsPath) {
 		return nil
 	}
 	text := "// Written by pgha; pgha reset removes it.\n// pgha upgrade postgres updates these packages, one node at a time.\n" +

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"pgha/internal/base/host"
+	"pgha/internal/base/run"
 )
 
 // Candidate is apt's version information for a package.
@@ -24,7 +25,7 @@ type Candidate struct {
 
 // Candidates queries apt without updating its lists. Unknown packages are omitted. It fails on distributions without apt.
 func Candidates(ctx context.Context, names ...string) (map[string]Candidate, error) {
-	out, err := query(ctx, "apt-cache", append([]string{"policy", "--"}, names...)...)
+	out, err := run.Output(ctx, "apt-cache", append([]string{"policy", "--"}, names...)...)
 	if err != nil {
 		return nil, fmt.Errorf("query apt for the versions of %s: %w", strings.Join(names, ", "), err)
 	}

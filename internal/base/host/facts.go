@@ -162,3 +162,10 @@ func lookupFiles(name string) ([]string, error) {
 	}
 	return append([]string{u.Uid, u.Gid}, ids...), nil
 }
+
+// IsRegularUser reports whether a user exists and is not a system user. logind's RemoveIPC applies only to such users.
+func IsRegularUser(name string) bool {
+	const minRegularUID = 1000
+	uid, _, _, err := LookupUser(name)
+	return err == nil && uid >= minRegularUID
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math/bits"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -119,6 +120,16 @@ func ReadControlHeader(dir string) (header ControlHeader, ok bool) {
 		return ControlHeader{}, false
 	}
 	return ControlHeader{SystemID: order.Uint64(b[systemIDAt:]), CleanShutdown: state == shutDown || state == shutDownInRecovery}, true
+}
+
+// ReadSegmentSize returns the size of the WAL segments from pg_control, or 0 if that cannot be read.
+func ReadSegmentSize(dir string) uint64 {
+	control, _ := fsx.ReadFile(controlPath(dir))
+	points, _ := parseControl(control)
+	if isValid := points.segmentSize <= 1<<30 && bits.OnesCount64(points.segmentSize) == 1; !isValid {
+		return 0
+	}
+	return points.segmentSize
 }
 
 func parseControl(b []byte) (recoveryPoints, error) {

@@ -6,11 +6,8 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -21,8 +18,8 @@ import (
 const (
 	// maxOutput is the default limit of a [Buffer]. For a damaged database, pg_amcheck prints a line per row.
 	maxOutput = 4 << 20
-	// excerptLines is the number of lines that an error quotes from each end of the output.
-	excerptLines = 6
+	// maxEnd is how much a full [Buffer] retains of the end of the output.
+	maxEnd = 32 << 10
 	// waitDelay ends the wait for pipes that the program's own children keep open.
 	waitDelay = 5 * time.Second
 )
@@ -33,10 +30,10 @@ var detached atomic.Bool
 // Ignoring SIGHUP would not suffice: pgBackRest and PostgreSQL install their own handlers.
 func DetachChildren() { detached.Store(true) }
 
-// Command prepares a program that inherits the environment, except that its messages are not translated.
+// Command prepares a program that inherits the environment, except for the variables of locales, Python, PostgreSQL and its tools.
 func Command(ctx context.Context, path string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, path, args...)
-	cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8")
+	cmd.Env = childEnvironment()
 	cmd.WaitDelay = waitDelay
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: detached.Load()}
 	return cmd
@@ -64,7 +61,7 @@ type Result struct {
 }
 
 // Capture runs cmd and collects the streams that have no writer yet. It returns them on failure too. The error wraps that of
-// [exec.Cmd.Run] and quotes the first and last lines; the caller names the program.
+// [exec.Cmd.Run] and quotes an [Excerpt]; the caller names the program.
 func Capture(cmd *exec.Cmd) (Result, error) { return capture(cmd, cmd.Run) }
 
 // CaptureWork is like [Capture] for a program whose work grows with the data. It uses [pace.RunCommand] with the command's context.
@@ -81,7 +78,7 @@ func capture(cmd *exec.Cmd, run func() error) (Result, error) {
 	if err == nil {
 		return out, nil
 	}
-	if text := Excerpt(out.Stdout + "\n" + out.Stderr); text != "" {
+	if text := Excerpt(stdout.WithEnd() + "\n" + stderr.WithEnd()); text != "" {
 		err = fmt.Errorf("%w: %s", err, text)
 	}
 	return out, err
@@ -99,23 +96,11 @@ func Output(ctx context.Context, path string, args ...string) (string, error) {
 	return out.Stdout, nil
 }
 
-// Excerpt joins the first and last lines of text into one line.
-func Excerpt(text string) string {
-	lines := strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' })
-	if len(lines) > 2*excerptLines {
-		lines = slices.Replace(lines, excerptLines, len(lines)-excerptLines, "...")
-	}
-	for i, line := range lines {
-		lines[i] = strings.TrimSpace(line)
-	}
-	return strings.Join(lines, "; ")
-}
-
-// Buffer retains the start of a program's output.
+// Buffer retains the start of a program's output, and its end for an error message.
 type Buffer struct {
 	Max       int  // in bytes; 4 MB when 0
 	Truncated bool // bytes were discarded
-	data      []byte
+	data, end []byte
 }
 
 // Write discards the bytes beyond the limit and never fails.
@@ -123,8 +108,18 @@ func (b *Buffer) Write(p []byte) (int, error) {
 	keep := min(len(p), cmp.Or(b.Max, maxOutput)-len(b.data))
 	b.Truncated = b.Truncated || keep < len(p)
 	b.data = append(b.data, p[:keep]...)
+	b.end = append(b.end, p[keep:]...)
+	b.end = b.end[max(0, len(b.end)-maxEnd):]
 	return len(p), nil
 }
 
-// String returns the retained bytes.
+// String returns the bytes within the limit.
 func (b *Buffer) String() string { return string(b.data) }
+
+// WithEnd returns the bytes within the limit and the last ones beyond it, where a program reports its failure.
+func (b *Buffer) WithEnd() string {
+	if len(b.end) < maxEnd {
+		return string(b.data) + string(b.end)
+	}
+	return string(b.data) + "\n" + string(b.end)
+}

@@ -11,8 +11,8 @@ func TestOutput(t *testing.T) {
 	if out, err := Output(t.Context(), "sh", "-c", "echo $LC_ALL; echo noise >&2"); out != "C.UTF-8\n" || err != nil {
 		t.Errorf("locale: %q, %v", out, err)
 	}
-	_, err := Output(t.Context(), "/bin/sh", "-c", "seq 100; echo cause >&2; exit 3")
-	const want = "run sh: exit status 3: 1; 2; 3; 4; 5; 6; ...; 96; 97; 98; 99; 100; cause"
+	_, err := Output(t.Context(), "/bin/sh", "-c", "echo start; yes '' | head -c 5000000 >&2; echo cause >&2; exit 3")
+	const want = "run sh: exit status 3: start; cause"
 	if _, ok := errors.AsType[*exec.ExitError](err); !ok || err.Error() != want {
 		t.Errorf("failure: %v, want %s", err, want)
 	}

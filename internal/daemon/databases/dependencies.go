@@ -141,7 +141,7 @@ func missingDependencies(self string, s postgres.DependencyReport, packages map[
 			l.What = "library " + name
 			l.Fails = fmt.Sprintf("rejects connections to %s: it has no library %s", dbNames, name)
 			l.Text = fmt.Sprintf("this host has no such library, so connections to %s fail here", dbNames)
-			l.Mend = libraryRemedy(dep.Name, packages)
+			l.Mend = preloadRemedy(dep.Name, dep.Databases, packages)
 		case postgres.DependencySharedPreload:
 			l.What = "library " + name
 			l.Text = "this host has no such library any more, and PostgreSQL does not start again without it (shared_preload_libraries)"

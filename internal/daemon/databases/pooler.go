@@ -128,13 +128,13 @@ func (m *Manager) listPoolerDatabases(ctx context.Context, plan lookupPlan) (all
 func (m *Manager) applyLookups(ctx context.Context, s *lookupState) error {
 	if s.input.pooled && !s.hasRole {
 		if err := m.createPoolerRole(ctx); err != nil {
-			return fmt.Errorf("make the role %s: %w", pgbouncer.AuthUser, withRoleRemedy(err))
+			return fmt.Errorf("make the role %s: %w", pgbouncer.AuthUser, err)
 		}
 		s.hasRole = true
 	}
 	all, err := m.listPoolerDatabases(ctx, s.plan)
 	if err != nil {
-		return fmt.Errorf("list databases: %w", withRoleRemedy(err))
+		return fmt.Errorf("list databases: %w", err)
 	}
 	m.n.SetFindings(api.CodePoolerLogins, findBlockedLogins(s.input.pooled, all))
 	var errs []error

@@ -20,9 +20,10 @@ const probeRoleSQL = `WITH r AS (SELECT * FROM (SELECT) one LEFT JOIN pg_authid 
 SELECT format(sql, $1, $2::text) FROM r, unnest(ARRAY[
 	CASE WHEN oid IS NULL THEN 'CREATE ROLE %I' END,
 	'ALTER ROLE %I LOGIN NOSUPERUSER NOCREATEDB NOCREATEROLE NOREPLICATION NOBYPASSRLS CONNECTION LIMIT -1 PASSWORD %L',
+	CASE WHEN rolvaliduntil IS NOT NULL THEN 'ALTER ROLE %I VALID UNTIL ''infinity''' END,
 	'ALTER ROLE %I SET role = none', 'ALTER ROLE %I SET log_statement = none', 'ALTER ROLE %I SET log_min_duration_statement = -1',
 	'ALTER ROLE %I SET pg_stat_statements.track = none']) sql
-WHERE sql IS NOT NULL AND (rolcanlogin AND rolpassword = $2 AND rolconnlimit = -1
+WHERE sql IS NOT NULL AND (rolcanlogin AND rolpassword = $2 AND rolconnlimit = -1 AND coalesce(rolvaliduntil, 'infinity') = 'infinity'
 	AND NOT (rolsuper OR rolcreatedb OR rolcreaterole OR rolreplication OR rolbypassrls)) IS NOT TRUE`
 
 const closedToProbe = probedDatabase + " AND NOT has_database_privilege($1::name, d.oid, 'CONNECT')"

@@ -1,10 +1,13 @@
 package databases
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/pg/sqladmin"
 )
@@ -20,7 +23,8 @@ func libraryRemedy(file string, packages map[string]string) string {
 	if p := packages[name]; p != "" {
 		return "apt install " + p
 	}
-	return fmt.Sprintf("install the package that has it on the other data node; there, its name is told by dpkg -S %s", sqladmin.QuoteShell(name+".so"))
+	return fmt.Sprintf("install its package here; to find that, run on a node that has the library: dpkg -S %s",
+		sqladmin.QuoteShell(name+".so"))
 }
 
 var (
@@ -29,13 +33,17 @@ var (
 	isoCharset    = regexp.MustCompile(`^iso8859(\d+)$`)
 )
 
-// localeRemedy returns the commands that generate a locale. Debian's locale-gen takes no names: it builds the locales in
-// /etc/locale.gen and deletes all others.
+// localeRemedy returns instructions for generating a locale.
 func localeRemedy(name string) string {
+	return cmp.Or(localeCommand(name), fmt.Sprintf("choose the locale %q in: apt install locales; dpkg-reconfigure locales", name))
+}
+
+// localeCommand returns the commands that generate a locale, or "" for an unusual name. Debian's locale-gen takes no names: it builds
+// the locales in /etc/locale.gen and deletes all others.
+func localeCommand(name string) string {
 	m := localePattern.FindStringSubmatch(name)
-	choose := fmt.Sprintf("choose the locale %q in: apt install locales; dpkg-reconfigure locales", name)
 	if m == nil {
-		return choose
+		return ""
 	}
 	if m[2] == "" { // the default character set depends on the language
 		return fmt.Sprintf("apt install locales; grep '^%s ' /usr/share/i18n/SUPPORTED >>/etc/locale.gen; locale-gen", name)
@@ -46,7 +54,21 @@ func localeRemedy(name string) string {
 	} else if charset == "utf8" {
 		charset = "UTF-8"
 	} else {
-		return choose
+		return ""
 	}
 	return fmt.Sprintf("apt install locales; echo '%s.%s%s %s' >>/etc/locale.gen; locale-gen", m[1], charset, m[3], charset)
+}
+
+// preloadRemedy is [libraryRemedy] for a library that each session loads. If no other node is known to have it, its name may be mistyped.
+func preloadRemedy(file string, databases []string, packages map[string]string) string {
+	install := libraryRemedy(file, packages)
+	if packages[libraryName(file)] != "" {
+		return install
+	}
+	install += "; if no node has it, remove it from session_preload_libraries or local_preload_libraries"
+	if len(databases) != 1 || databases[0] == "template1" {
+		return install
+	}
+	reset := "ALTER DATABASE " + pgx.Identifier{databases[0]}.Sanitize() + " RESET session_preload_libraries"
+	return install + "; to undo an ALTER DATABASE: pgha psql -d template1 -c " + sqladmin.QuoteShell(reset)
 }

@@ -24,7 +24,7 @@ func (m *Manager) Restart(ctx context.Context) error {
 	var status *patroni.StatusError
 	if errors.As(err, &status) {
 		err = cluster.Errorf(cluster.CodeUnavailable, "Patroni says %q: see pgha logs postgres on %s", status.Message, m.n.Config.Name)
-		if reason := m.StartFailure(); reason != "" && strings.Contains(status.Message, "restart failed") {
+		if reason := m.readStartFailure(patroni.StartFailed).text; reason != "" && strings.Contains(status.Message, "restart failed") {
 			err = cluster.Errorf(cluster.CodeUnavailable, "PostgreSQL does not start: %s", reason)
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/api"
 	"pgha/internal/base/pgsession"
@@ -40,11 +39,17 @@ func (m *Manager) rolesJob() schedule.Job {
 		if err == nil {
 			checked, checkedAt = current, time.Now()
 		}
+		if err != nil && m.findLockout(ctx) != nil {
+			err = nil // lockoutJob reports it
+		}
 		m.reportAsPrimary(ctx, api.CodeDatabaseRoles, err)
 		return nil
 	}
 	stop := func() { m.clearUnless(m.holdsLeaseAsPrimary(), api.CodeDatabaseRoles) }
-	return schedule.Job{Name: "check roles", While: m.holdsLeaseAsPrimary, Every: roleCheckInterval, Run: run, Stop: stop}
+	return schedule.Job{
+		Name: "check roles", While: m.holdsLeaseAsPrimary, On: func() any { return m.isLockedOut.Load() },
+		Every: roleCheckInterval, Run: run, Stop: stop,
+	}
 }
 
 // reportAsPrimary records the result of a primary's job, unless it failed because the server was stopping, as in a switchover.
@@ -80,14 +85,14 @@ func (m *Manager) maintainRoles(ctx context.Context) error {
 	defer cancel()
 	c, err := m.n.ConnectLocalPostgres(connectCtx)
 	if err != nil {
-		return withRoleRemedy(err)
+		return err
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 	if err := m.repairRoles(ctx, c); err != nil {
 		return err
 	}
 	// admitProbe comes last, because it tolerates a failure that can end the session.
-	return errors.Join(m.revokeExcessGrants(ctx, c), m.admitProbe(ctx, c))
+	return errors.Join(m.repairPoolerRole(ctx, c), m.revokeExcessGrants(ctx, c), m.admitProbe(ctx, c))
 }
 
 // repairRoles reverts changes to the roles and records each as an event.
@@ -95,21 +100,21 @@ func (m *Manager) repairRoles(ctx context.Context, c *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
 	defer cancel()
 	if err := extendWALSenderTimeout(ctx, c); err != nil {
-		return withRoleRemedy(err)
+		return err
 	}
 	// The probe's role is not exempt, because it tests what clients see.
 	if err := pgsession.ExemptFromLoginTriggers(ctx, c, patroni.RewindUser, patroni.MonitorUser, pgbouncer.AuthUser); err != nil {
-		return withRoleRemedy(err)
+		return err
 	}
 	found, err := roleDrift(ctx, c)
 	if err != nil || len(found) == 0 {
-		return withRoleRemedy(err)
+		return err
 	}
 	// Do not wait for an unreachable standby.
 	sql := append([]string{"SET synchronous_commit = local"}, patroni.RoleSQL()...)
 	for _, s := range sql {
 		if _, err := c.Exec(ctx, s); err != nil {
-			return fmt.Errorf("repair the database roles (%s): %w", strings.Join(found, "; "), withRoleRemedy(err))
+			return fmt.Errorf("repair the database roles (%s): %w", strings.Join(found, "; "), err)
 		}
 	}
 	for _, f := range found {
@@ -125,6 +130,25 @@ func (m *Manager) repairRoles(ctx context.Context, c *pgx.Conn) error {
 	return nil
 }
 
+// repairPoolerRole reverts changes to the pooler's role. poolerAuthJob creates it.
+func (m *Manager) repairPoolerRole(ctx context.Context, c *pgx.Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
+	defer cancel()
+	const changedSQL = `SELECT EXISTS (SELECT FROM pg_authid WHERE rolname = $1 AND (NOT rolcanlogin OR rolconnlimit <> -1
+		OR rolpassword IS NOT NULL OR rolsuper OR rolcreatedb OR rolcreaterole OR rolreplication OR rolbypassrls))`
+	var isChanged bool
+	err := c.QueryRow(ctx, changedSQL, pgbouncer.AuthUser).Scan(&isChanged)
+	if err != nil || !isChanged || m.n.World().Settings.Pooler == "" {
+		return err
+	}
+	if err := execAll(ctx, c, pgbouncer.RoleSQL()); err != nil {
+		return fmt.Errorf("repair the role %s: %w", pgbouncer.AuthUser, err)
+	}
+	m.n.Event(api.EventSecrets, m.n.Config.Name, api.ActorPgha,
+		"one of pgha's database roles was changed by hand: %s; reverted", pgbouncer.AuthUser)
+	return nil
+}
+
 // roleDrift lists the differences from [patroni.RoleSQL].
 func roleDrift(ctx context.Context, c *pgx.Conn) ([]string, error) {
 	rows, err := c.Query(ctx, patroni.RoleDriftSQL())
@@ -136,24 +160,6 @@ func roleDrift(ctx context.Context, c *pgx.Conn) ([]string, error) {
 		return nil, fmt.Errorf("check the database roles: %w", err)
 	}
 	return found, nil
-}
-
-// withRoleRemedy adds instructions to err if pgha's own superuser was altered, which pgha cannot repair.
-func withRoleRemedy(err error) error {
-	var pg *pgconn.PgError
-	if err == nil || !errors.As(err, &pg) {
-		return err
-	}
-	const hint = "as another superuser, or in single-user mode (man postgres)"
-	switch pg.Code {
-	case "28000": // invalid_authorization_specification
-		return fmt.Errorf("pgha cannot log in as %s (%s): run ALTER ROLE %s LOGIN %s",
-			patroni.Superuser, pg.Message, patroni.Superuser, hint)
-	case "42501": // insufficient_privilege
-		return fmt.Errorf("%s is no longer a superuser (%s): run ALTER ROLE %s SUPERUSER %s",
-			patroni.Superuser, pg.Message, patroni.Superuser, hint)
-	}
-	return err
 }
 
 // extendWALSenderTimeout sets wal_sender_timeout to a minute for client roles that can replicate, unless they have their own

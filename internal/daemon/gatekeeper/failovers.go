@@ -28,7 +28,7 @@ func (k *Keeper) onFailover(f gate.Failover) {
 	}
 	f = includeHold(f, k.announced.Load())
 	if !f.Returned { // f.Returned means that f.From has acknowledged no commit, so its settings do not matter
-		f.Loss = lossWithSettings(f.Loss, k.n.Peers.LastReport(f.From).Postgres.Evidence)
+		f.Loss = lossWithSettings(f.Loss, k.n.Peers.LastEvidence(f.From))
 	}
 	k.mu.Lock()
 	k.unsavedFailovers = append(k.unsavedFailovers, f)

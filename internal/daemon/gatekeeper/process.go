@@ -93,8 +93,7 @@ func lockoutError(p postgres.Probe, since time.Duration) error {
 	if since < 10*time.Second {
 		return nil
 	}
-	return fmt.Errorf("%s. Clients are still served, but PostgreSQL is unmonitored: "+
-		"close sessions if all connection slots are in use; if %[2]s may not log in, run ALTER ROLE %[2]s LOGIN as another superuser", p.Err, patroni.Superuser)
+	return fmt.Errorf("%s. Clients are still served, but PostgreSQL is unmonitored: close sessions if all connection slots are in use", p.Err)
 }
 
 // instantAt converts a reading of the watcher's monotonic clock, which the gate shares, to an Instant. The wall time is the

@@ -35,7 +35,7 @@ func (f *Firewall) Feature(addUFWRule func(context.Context) error) ops.Feature {
 		DataLoops: ops.Loops{"watch containers": f.watchContainers},
 		Jobs: []schedule.Job{
 			{Name: "follow a firewall trial", While: f.hasTrial, Every: trialCheckInterval, Run: f.followTrial},
-			{Name: "scan sshd and other firewalls", While: f.hasTable, Every: hostScanInterval, Run: f.runScan},
+			{Name: "scan sshd and other firewalls", While: f.hasTable, Every: hostScanInterval, Sooner: f.scanSooner, Run: f.runScan},
 			{Name: "follow ufw", While: f.hasTable, Every: ufwCheckInterval, Run: follower.run},
 			{Name: "check the source address", Every: sourceCheckInterval, Run: f.runSourceCheck},
 		},

@@ -8,13 +8,14 @@ import (
 
 	"pgha/api"
 	"pgha/internal/host/srcroute"
+	"pgha/internal/node/advice"
 )
 
 // sourceCheckInterval is how long new connections may leave from an address that the host has just been given.
 const sourceCheckInterval = 2 * time.Second
 
 // RouteFromOwnAddress makes all programs connect to present and former members from the address that those admit. It does not depend on
-// this node's firewall mode.
+// this node's firewall mode. While a member is silent, it also reports an interface or a route that explains that.
 func (f *Firewall) RouteFromOwnAddress(ctx context.Context) {
 	own, w := f.n.Config.Address, f.n.World()
 	peers := slices.Concat(memberAddrs(w, own, f.n.State.InitialCluster), formerAddrs(w, f.former()))
@@ -25,6 +26,12 @@ func (f *Firewall) RouteFromOwnAddress(ctx context.Context) {
 	err := srcroute.Sync(own, peers, ports)
 	if err != nil {
 		err = fmt.Errorf("%w; the other members accept only %s: add src %[2]s to this host's routes to them", err, own)
+	}
+	if f.n.Peers.UnreachableCount() > 0 {
+		if obstacle := srcroute.FindObstacle(own, memberAddrs(w, own, f.n.State.InitialCluster)); obstacle != nil {
+			f.n.RecordCondition(api.Condition{Code: api.CodeSourceAddress}.Involving(advice.InvolvesMembers), obstacle)
+			return
+		}
 	}
 	f.n.ProblemContext(ctx, api.CodeSourceAddress, err)
 }

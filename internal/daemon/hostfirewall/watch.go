@@ -10,8 +10,11 @@ import (
 	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
+	"pgha/internal/base/remedy"
 	"pgha/internal/host/firewall"
+	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
+	"pgha/internal/node/advice"
 )
 
 const (
@@ -19,7 +22,8 @@ const (
 	driftWindow       = 10 * time.Minute
 	minReportedDrifts = 3
 	// hostScanInterval is how often sshd's ports and other firewalls are checked.
-	hostScanInterval = 30 * time.Second
+	hostScanInterval    = 30 * time.Second
+	failureScanInterval = 5 * time.Second
 )
 
 // Watch restores the ruleset as soon as another program removes it.
@@ -69,7 +73,9 @@ func (f *Firewall) scanHost(ctx context.Context) {
 	f.otherFirewalls = others
 	repairs := len(slices.DeleteFunc(slices.Clone(f.driftRepairs), func(t time.Time) bool { return time.Since(t) > driftWindow }))
 	f.mu.Unlock()
-	f.n.ProblemContext(ctx, api.CodeOtherFirewall, otherFirewallsError(others))
+	if ctx.Err() == nil {
+		f.n.RecordCondition(describeBlocker(others, f.n.Config.Ports))
+	}
 	f.n.ProblemContext(ctx, api.CodeFirewallDrift, repeatedDriftError(repairs))
 }
 
@@ -97,16 +103,35 @@ func (f *Firewall) refreshSSHPorts(ctx context.Context) {
 	f.sshPorts, f.sshErr = decideSSHPorts(detected, known, pghaPorts, sockets)
 }
 
-// otherFirewallsError reports other firewalls that block ports which pgha opens.
-func otherFirewallsError(others []firewall.Other) error {
-	var errs []error
+// describeBlocker reports the first other firewall that blocks ports which pgha opens. The error is nil if there is none.
+func describeBlocker(others []firewall.Other, ports cluster.Ports) (api.Condition, error) {
+	c := api.Condition{Code: api.CodeOtherFirewall}
 	for _, o := range others {
-		if len(o.BlockedPorts) > 0 {
-			errs = append(errs, fmt.Errorf("%s blocks the ports %s, which pgha's firewall opens: pgha firewall show explains what to do",
-				o.Name, formatPorts(o.BlockedPorts)))
+		if len(o.BlockedPorts) == 0 {
+			continue
 		}
+		if slices.Contains(o.BlockedPorts, ports.API) || slices.Contains(o.BlockedPorts, ports.EtcdPeer) {
+			c = c.Involving(advice.InvolvesMembers)
+		}
+		message := fmt.Sprintf("%s blocks the ports %s", o.Name, formatPorts(o.BlockedPorts))
+		command, isTemporary := o.Command()
+		switch {
+		case command == "":
+			c.Remedy = "pgha firewall show explains what to do"
+		case isTemporary:
+			message += "; open them now, and also in the file that loads those rules, or a reboot blocks them again"
+		}
+		return c, remedy.With(errors.New(message), command)
 	}
-	return errors.Join(errs...)
+	return c, nil
+}
+
+// scanSooner shortens the interval of the scan while another firewall blocks ports, or may be why a member does not answer.
+func (f *Firewall) scanSooner() time.Duration {
+	if f.n.Peers.UnreachableCount() > 0 || f.n.Conditions().Has(api.CodeOtherFirewall) {
+		return failureScanInterval
+	}
+	return 0
 }
 
 func repeatedDriftError(count int) error {

@@ -51,7 +51,7 @@ func (h history) forOlderNodes() history {
 	for key, r := range h {
 		if r.Open != nil {
 			open := *r.Open
-			open.Reason, open.Involved = "", ""
+			open.Reason, open.Involved, open.Command = "", "", ""
 			r.Open = &open
 		}
 		out[key] = r

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -53,11 +52,9 @@ func (m *Manager) ReadRotationState(ctx context.Context, store *cluster.Reader, 
 	return err
 }
 
-func (m *Manager) caStepFile() string { return filepath.Join(m.n.Paths.PKI(), "ca.step") }
-
 // appliedCAStep returns the last CA rotation step that this node applied.
 func (m *Manager) appliedCAStep() (int64, error) {
-	data, err := os.ReadFile(m.caStepFile())
+	data, err := os.ReadFile(m.n.Paths.CAStep())
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
@@ -66,7 +63,7 @@ func (m *Manager) appliedCAStep() (int64, error) {
 	}
 	step, err := strconv.ParseInt(string(bytes.TrimSpace(data)), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("read step of the CA: %s is damaged: %w", m.caStepFile(), err)
+		return 0, fmt.Errorf("read step of the CA: %s is damaged: %w", m.n.Paths.CAStep(), err)
 	}
 	return step, nil
 }
@@ -112,7 +109,7 @@ func (m *Manager) ApplyCA(w node.World) error {
 	if w.CA.Step == last {
 		return nil
 	}
-	return fsx.WriteFile(m.caStepFile(), fmt.Appendln(nil, w.CA.Step), 0o600, fsx.KeepOwner, fsx.KeepOwner)
+	return fsx.WriteFile(m.n.Paths.CAStep(), fmt.Appendln(nil, w.CA.Step), 0o600, fsx.KeepOwner, fsx.KeepOwner)
 }
 
 // checkOwnCertsTrusted rejects a state that distrusts this node's own certificates, with which it could never start again.

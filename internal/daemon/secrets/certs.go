@@ -95,6 +95,9 @@ func (m *Manager) reissue(ctx context.Context, w node.World, due map[pki.Role]st
 			errs = append(errs, fmt.Errorf("write certificate %s: %w", role, err))
 			continue
 		}
+		if path := m.n.PKI.BundlePath(role); m.n.Paths.ReadSpare(path) != nil {
+			m.n.Paths.UpdateSpare(path) // the old key may have been exposed, and must not come back
+		}
 		m.n.Log.Info("certificate renewed", "role", role, "why", due[role])
 		if m.pendingReload == nil {
 			m.pendingReload = map[pki.Role]bool{}

@@ -11,6 +11,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/remedy"
 	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/postgres"
@@ -43,12 +44,16 @@ func (c *checker) restoreHistory(ctx context.Context, server postgres.Probe) err
 		return nil // the file is back, or the whole data directory is being replaced
 	}
 	if source == "" {
-		return fmt.Errorf("%[1]s was deleted, and every copy needs it. No running node or reachable backup has it. If it is lost for good, "+
-			"run on the primary: echo '# lost' | runuser -u postgres -- tee %[1]s", path)
+		const lost = "%s was deleted, and every copy needs it. No running node or reachable backup has it. If it is lost for good, %s"
+		if server.Kind != postgres.Primary {
+			return fmt.Errorf(lost, path, "follow the advice for the primary")
+		}
+		placeholder := "echo '# lost' | runuser -u postgres -- tee " + remedy.Quote(path)
+		return remedy.With(fmt.Errorf(lost, path, "run on the primary"), placeholder)
 	}
 	owner := c.deps.Programs.DatabaseUser()
 	if err := fsx.WriteFile(path, text, 0o600, int(owner.UID), int(owner.GID)); err != nil {
-		return fmt.Errorf("restore the deleted file %s: %w: pgha doctor", name, err)
+		return fmt.Errorf("restore the deleted file %s: %w", name, err)
 	}
 	c.n.Event(api.EventRecovery, c.n.Config.Name, api.ActorPgha, "%s was deleted, and pgha restored it from %s", path, source)
 	return nil

@@ -18,7 +18,9 @@ import (
 	"pgha/api"
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/remedy"
 	"pgha/internal/base/schedule"
+	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
 	"pgha/internal/node/install"
@@ -39,6 +41,8 @@ const (
 
 	subjectDaemon   = "next start of pgha"
 	subjectPostgres = "next start of PostgreSQL"
+	// correctFile is the remedy of a fault that has no command.
+	correctFile = "correct that file"
 )
 
 // HostProblems are the labels of this package's conditions. An upgrade only reveals them.
@@ -86,7 +90,7 @@ func Feature(n *node.Node, deps Deps) ops.Feature {
 func ReportRepairs(n *node.Node, repaired []string) {
 	if len(repaired) > 0 {
 		text := strings.Join(repaired, "; ")
-		n.Log.Warn("corrected file mode and owner", "found", text)
+		n.Log.Warn("corrected the node's files", "found", text)
 		n.Event(api.EventSecrets, n.Config.Name, api.ActorPgha, "%s: corrected", text)
 	}
 }
@@ -123,8 +127,8 @@ func (c *checker) check(ctx context.Context) node.Obstacles {
 	if errors.Join(f.daemon, f.data, f.history, f.unreadable) != nil && poll.Sleep(ctx, confirmDelay) {
 		f = c.inspect(ctx)
 	}
-	c.record(api.Condition{Code: api.CodeStartBlocked, Subject: subjectDaemon}, f.daemon)
-	c.record(api.Condition{Code: api.CodeStartBlocked, Subject: subjectPostgres}, f.data)
+	c.record(api.Condition{Code: api.CodeStartBlocked, Subject: subjectDaemon, Remedy: correctFile}, f.daemon)
+	c.record(api.Condition{Code: api.CodeStartBlocked, Subject: subjectPostgres, Remedy: correctFile}, f.data)
 	c.record(api.Condition{Code: api.CodeTimelineHistory}, f.history)
 	return node.Obstacles{
 		Daemon: describe(f.daemon), Host: describe(f.key, f.mount), Data: describe(f.data), Copy: describe(f.history, f.unreadable),
@@ -140,6 +144,9 @@ func (c *checker) inspect(ctx context.Context) (f faults) {
 	repaired, err := install.PrepareStart(c.n.Paths, c.deps.Owners)
 	ReportRepairs(c.n, repaired)
 	f.daemon = err
+	if cause, command := remedy.Split(err); command == config.RejoinCommand && c.n.HoldsLease() {
+		f.daemon = remedy.With(errors.New(cause+". It is the primary now, so switch over before that"), "pgha switchover")
+	}
 	if c.deps.Programs == nil {
 		return f
 	}
@@ -162,11 +169,11 @@ func (c *checker) inspect(ctx context.Context) (f faults) {
 	return f
 }
 
-// record publishes a fault. By the convention of pgha's errors, its text ends with a colon and the remedy.
+// record publishes a fault, with its command if it has one.
 func (c *checker) record(condition api.Condition, fault error) {
-	text := describe(fault)
-	if i := strings.LastIndex(text, ": "); i >= 0 {
-		fault, condition.Remedy = errors.New(text[:i]), text[i+2:]
+	if fault != nil {
+		cause, command := remedy.Split(fault)
+		fault = remedy.With(errors.New(api.Printable(cause)), command)
 	}
 	c.n.RecordCondition(condition, fault)
 }

@@ -199,6 +199,9 @@ func (t *Telemetry) collectDiskMetrics(_ context.Context, a *metrics.Recorder) e
 	}
 	for _, old := range patroni.ListOldData(t.n.Config.Postgres.DataDir) {
 		a.Set("pgha_old_data", 1, string(old))
+		if old.MayBeOnlyCopy() {
+			a.Set("pgha_kept_data", 1, string(old))
+		}
 	}
 	return nil
 }

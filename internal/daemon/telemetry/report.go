@@ -16,6 +16,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/node/install"
+	"pgha/internal/node/programs"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 	"pgha/supervisor"
@@ -59,6 +60,9 @@ func (t *Telemetry) BuildReport(ctx context.Context) api.Report {
 	for _, add := range t.parts.Reports {
 		add(ctx, &r)
 	}
+	if r.Conditions.Has(api.CodeEtcd) && t.parts.Etcd.Server() == nil {
+		t.reportTakenPorts(&r, "etcd", os.Getpid())
+	}
 	return separateFindings(r)
 }
 
@@ -85,13 +89,9 @@ func (t *Telemetry) reportDataNode(ctx context.Context, r *api.Report) {
 			Name: st.Name, State: st.State.String(), Reason: st.Reason, PID: st.PID, Since: st.Since,
 			Restarts: st.Restarts, Adopted: st.Adopted, Confinement: st.Confinement,
 		})
-		if st.State == supervisor.Failed || st.State == supervisor.BackingOff {
-			taken := install.PortConflicts(t.n.Config, st.Name)
-			if len(taken) == 0 {
-				c := api.CodeProcessFailing.New(st.Name+" keeps exiting: "+st.Reason, "pgha logs "+st.Name).About(st.Name)
-				r.Conditions = append(r.Conditions, c.ShownAs(c.Message))
-			}
-			r.TakenPorts = append(r.TakenPorts, taken...)
+		if reason := describeFailure(st, time.Now()); reason != "" && !t.reportTakenPorts(r, st.Name, st.PID) {
+			c := api.CodeProcessFailing.New(st.Name+" keeps exiting: "+reason, "pgha logs "+st.Name).About(st.Name)
+			r.Conditions = append(r.Conditions, c.ShownAs(c.Message))
 		}
 	}
 	t.parts.Databases.ReportDependencies(r)
@@ -116,10 +116,7 @@ func (t *Telemetry) reportDataNode(ctx context.Context, r *api.Report) {
 		}
 	}
 	if r.Postgres.State == patroni.StartFailed {
-		r.TakenPorts = append(r.TakenPorts, install.PortConflicts(t.n.Config, "postgres")...)
-	}
-	for _, taken := range r.TakenPorts {
-		r.Conditions = append(r.Conditions, api.CodePortTaken.New(taken, "stop that program"))
+		t.reportTakenPorts(r, "postgres", 0)
 	}
 	if t.parts.Keeper.IsInstalled() {
 		r.Postgres = withProbe(r.Postgres, t.parts.Watcher.Latest())
@@ -134,6 +131,51 @@ func (t *Telemetry) reportDataNode(ctx context.Context, r *api.Report) {
 	if !r.Conditions.Has(api.CodeReplayStalled) {
 		r.Conditions = append(r.Conditions, r.Postgres.ReplayBacklog(r.Name)...)
 	}
+}
+
+// describeFailure returns why a program keeps exiting, or "". Patroni needs seconds to fail, so it counts until it answers.
+func describeFailure(st supervisor.Status, now time.Time) string {
+	if st.State == supervisor.Failed || st.State == supervisor.BackingOff {
+		return st.Reason
+	}
+	exit := st.LastExit
+	if st.Name != "patroni" || st.State != supervisor.Running && st.State != supervisor.Starting || exit == nil || st.Restarts < 2 {
+		return ""
+	}
+	answers := !st.Health.Checked.IsZero() && st.Health.Err == ""
+	if answers || exit.Code <= 0 || exit.Ran > programs.StartTimeout || now.Sub(exit.At) > programs.StartTimeout {
+		return ""
+	}
+	return exit.String()
+}
+
+// reportTakenPorts adds the ports that keep a program from starting, and reports whether there are any.
+func (t *Telemetry) reportTakenPorts(r *api.Report, program string, pid int) bool {
+	all := t.n.Config.Ports
+	ports := all.Of(program)
+	if program == "etcd" {
+		ports = []uint16{all.EtcdPeer}
+		if t.n.Config.Role == cluster.RoleData {
+			ports = append(ports, all.EtcdClient)
+		}
+	}
+	if isPoolerProgram(program) && t.n.World().Settings.Pooler != "" && hasForeignPoolerListener() {
+		ports = append(ports, programs.PoolerListener.Port())
+	}
+	taken := install.PortConflicts(ports, program, pid)
+	for _, c := range taken {
+		r.TakenPorts = append(r.TakenPorts, c.Message)
+	}
+	r.Conditions = append(r.Conditions, taken...)
+	return len(taken) > 0
+}
+
+// isPoolerProgram reports whether a program listens on the pooler's port. Each of the two has its own address.
+func isPoolerProgram(name string) bool { return name == "haproxy" || name == "pgbouncer" }
+
+func hasForeignPoolerListener() bool {
+	l, _ := host.FindListener(programs.PoolerListener.Port())
+	return (l.PID != 0 || l.Unit != "") && !isPoolerProgram(l.Process)
 }
 
 // withProbe adds the result of the daemon's own PostgreSQL probe to r.

@@ -14,6 +14,7 @@ import (
 	"pgha/internal/base/apt"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
+	"pgha/internal/base/reasons"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
@@ -99,21 +100,9 @@ func (m *Manager) installUpdates(ctx context.Context, _ node.None) ([]string, er
 		return nil, cluster.Errorf(cluster.CodeConflict, "%s", apt.ErrPrimaryInUse)
 	}
 	m.n.Log.Error("cannot install the security updates", "err", err)
-	summary := fmt.Sprintf("%s (details: pgha logs on %s)", summarizeAptError(err.Error()), m.n.Config.Name)
-	if apt.IsListsUnavailable(err) {
-		return nil, cluster.Errorf(cluster.CodeConflict, "%s: %s", apt.ErrListsUnavailable, summary)
-	}
-	return nil, cluster.Errorf(cluster.CodeConflict, "%s", summary)
-}
-
-// summarizeAptError returns the first error message in apt's output, or else the last line.
-func summarizeAptError(output string) (line string) {
-	for line = range strings.SplitSeq(output, "\n") {
-		if strings.HasPrefix(line, "dpkg: error") || strings.HasPrefix(line, "E: ") {
-			break
-		}
-	}
-	return strings.TrimRight(line, ": \r")
+	line, _, _ := strings.Cut(err.Error(), "\n") // it has apt's cause; further errors and advice follow
+	summary := reasons.Of(err).Attach(errors.New(line))
+	return nil, cluster.Errorf(cluster.CodeConflict, "%s (details: pgha logs on %s)", summary, m.n.Config.Name)
 }
 
 func (m *Manager) rebootHost(ctx context.Context, req rebootRequest) (none node.None, err error) {

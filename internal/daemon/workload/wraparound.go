@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/internal/node"
 )
 
@@ -36,7 +37,8 @@ func (s server) explainWraparound(ctx context.Context, database string, c api.Co
 	c.Message += "; " + h.describe() + " holds back vacuum"
 	c.Remedy = s.holderRemedy(ctx, h) + " && " + freezeCommand(database)
 	if c.BlocksWrites && h.Kind == kindTemporary {
-		c.Remedy = "only single-user mode can drop the table now: pgha help wraparound"
+		c.Message += ", and dropping it needs a short outage"
+		c.Remedy, c.Command = remedy.Fix, remedy.Fix
 	}
 	return c
 }

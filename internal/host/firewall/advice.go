@@ -3,8 +3,11 @@ package firewall
 import (
 	"fmt"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
+
+	"pgha/internal/base/remedy"
 )
 
 // grant is a group of sources and the ports they must reach.
@@ -21,6 +24,7 @@ func (p Policy) grants(o Other) []grant {
 		{"members", ProtoTCP, hostPrefixes(p.Members), p.Ports.Numbers()},
 		{"clients", ProtoTCP, p.Clients, p.Ports.Client()},
 		{"probes", ProtoTCP, hostPrefixes(p.Probes), p.Ports.Probe()},
+		{"Patroni", ProtoTCP, hostPrefixes([]netip.Addr{localhost}), []uint16{p.Ports.EtcdClient}},
 	}
 	var out []grant
 	for _, g := range all {
@@ -83,13 +87,7 @@ func (d detector) advice(o Other) string {
 			add("firewall-cmd --reload")
 		}
 	case namePersistent:
-		each(func(g grant, from netip.Prefix) {
-			program := map[bool]string{false: "iptables", true: "ip6tables"}[from.Addr().Is6()]
-			add("%s -I INPUT -p %s -s %s -m multiport --dports %s -j ACCEPT", program, g.proto, formatPrefix(from), joinPorts(g.ports, ","))
-		})
-		if len(lines) > 0 {
-			add("netfilter-persistent save")
-		}
+		lines = iptablesAdvice(grants, "netfilter-persistent save")
 	case nameService:
 		add("No action is needed: pgha restores its tables immediately, and while pgha is down, %s keeps its ports blocked.", "pgha-firewall.service")
 		add("To avoid the brief gap, make the file replace only its own table. For Debian's default file:")
@@ -105,26 +103,63 @@ func (d detector) advice(o Other) string {
 	return strings.Join(lines, "\n")
 }
 
-// tableAdvice returns the nft commands that open the ports in a custom table.
-func (d detector) tableAdvice(o Other, grants []grant) []string {
-	var lines []string
+// persistHint ends the advice whose rules are lost at the next boot.
+const persistHint = "# Also add these rules to the file that the table is loaded from."
+
+// iptablesAdvice returns the iptables commands that open the ports, followed by last.
+func iptablesAdvice(grants []grant, last string) (lines []string) {
+	const format = "%s -I INPUT -p %s -s %s -m multiport --dports %s -j ACCEPT"
+	for _, g := range grants {
+		for _, from := range g.from {
+			program := map[bool]string{false: "iptables", true: "ip6tables"}[from.Addr().Is6()]
+			lines = append(lines, fmt.Sprintf(format, program, g.proto, formatPrefix(from), joinPorts(g.ports, ",")))
+		}
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+	return append(lines, last)
+}
+
+// tableAdvice returns the commands that open the ports in a custom table. If nftables.service loads that table, they also add the
+// rules to its file.
+func (d detector) tableAdvice(o Other, grants []grant) (lines []string) {
+	table := strings.TrimPrefix(o.Name, nameTable)
+	isInFile := d.isLoadedAtBoot(table, o.chain)
+	if !isInFile && o.chain == "INPUT" && (table == "ip filter" || table == "ip6 filter") {
+		return iptablesAdvice(grants, persistHint) // iptables cannot list a table with nft's rules
+	}
+	var rules []string
 	for _, g := range grants {
 		for _, v6 := range []bool{false, true} {
 			var from []string
 			for _, r := range aggregate(g.from, v6) {
 				from = append(from, r.String())
 			}
-			if len(from) > 0 {
-				lines = append(lines, fmt.Sprintf("nft insert rule %s %s%s{ %s } %s dport { %s } accept",
-					strings.TrimPrefix(o.Name, nameTable), o.chain+" ", familyOf(v6).text,
-					strings.Join(from, ", "), g.proto, joinPorts(g.ports, ", ")))
+			if len(from) > 0 && !strings.HasPrefix(table, map[bool]string{false: "ip6 ", true: "ip "}[v6]) {
+				rules = append(rules, fmt.Sprintf("insert rule %s %s %s{ %s } %s dport { %s } accept",
+					table, o.chain, familyOf(v6).text, strings.Join(from, ", "), g.proto, joinPorts(g.ports, ", ")))
 			}
 		}
 	}
-	if len(lines) > 0 {
-		lines = append(lines, "# Also add these rules to the file that the table is loaded from.")
+	switch {
+	case len(rules) == 0:
+		return nil
+	case isInFile: // the file may lack its last newline
+		return []string{`printf '\n%s\n' ` + remedy.Quote(strings.Join(rules, "; ")) + " | tee -a /etc/nftables.conf | nft -f -"}
 	}
-	return lines
+	for _, rule := range rules {
+		lines = append(lines, "nft "+rule)
+	}
+	return append(lines, persistHint)
+}
+
+// isLoadedAtBoot reports whether nftables.service is enabled, and its file declares the chain.
+func (d detector) isLoadedAtBoot(table, chain string) bool {
+	conf, _ := d.readFile("etc/nftables.conf") // detectFromFiles reports an error
+	pattern := `(?ms)^[^#\n]*\btable\s+` + regexp.QuoteMeta(table) + `\s*\{.*\bchain\s+` + regexp.QuoteMeta(chain) + `\s*\{`
+	declared, _ := regexp.MatchString(pattern, conf) // the pattern is valid
+	return declared && isUnitEnabled(d.root, nameService)
 }
 
 // formatPrefix omits the prefix length for a single address.

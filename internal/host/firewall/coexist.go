@@ -30,7 +30,13 @@ type Other struct {
 	// Advice holds the remedy, with one exact command per line.
 	Advice string
 
-	chain string // the chain that was found first
+	chain string // the first chain that blocks a port, or else the first one
+}
+
+// Command returns the advice as one shell command, and whether a reboot undoes it.
+func (o Other) Command() (command string, isTemporary bool) {
+	commands, isTemporary := strings.CutSuffix(o.Advice, "\n"+persistHint)
+	return strings.ReplaceAll(commands, "\n", " && "), isTemporary
 }
 
 // DetectOthers finds this host's other firewalls and the ports they block for the members of p. It is read-only and requires root.
@@ -58,6 +64,9 @@ func identifyOthers(found foreignRuleset, p Policy, localAddr netip.Addr, root s
 		slices.Sort(o.BlockedPorts)
 		o.BlockedPorts = slices.Compact(o.BlockedPorts)
 		if i := slices.IndexFunc(others, func(a Other) bool { return a.Name == o.Name }); i >= 0 {
+			if len(others[i].BlockedPorts) == 0 && len(o.BlockedPorts) > 0 {
+				others[i].chain = o.chain
+			}
 			others[i].BlockedPorts = slices.Compact(slices.Sorted(slices.Values(append(others[i].BlockedPorts, o.BlockedPorts...))))
 			others[i].BlocksHeartbeat = others[i].BlocksHeartbeat || o.BlocksHeartbeat
 			return
@@ -131,6 +140,7 @@ func (d detector) blockedPorts(c foreignChain) (ports []uint16, heartbeat bool) 
 		var blocked bool
 		switch n.port {
 		case d.p.Ports.EtcdClient: // listens on loopback only
+			blocked = c.table.family != nftables.TableFamilyIPv6 && c.blocks(packet{port: n.port, from: localhost, marked: marked})
 		case d.p.Ports.EtcdPeer, d.p.Ports.API: // used by every member
 			blocked = slices.ContainsFunc(from, drops)
 		case d.p.Ports.Postgres, d.p.Ports.Patroni: // not used by a witness

@@ -228,6 +228,13 @@ func TestDetectOthers(t *testing.T) {
 			map[string]string{namePersistent: "[2380]\niptables -I INPUT -p tcp -s 10.0.0.11 -m multiport --dports 2380 -j ACCEPT\n"}},
 		"iptables-legacy": {"", map[string]string{"proc/self/net/ip_tables_names": "filter\nnat\n"},
 			map[string]string{nameLegacy: "filter, nat"}},
+		"a table from nftables.conf": {"table inet filter { chain in { type filter hook input priority 0; tcp dport 2380 drop; } }",
+			map[string]string{"etc/nftables.conf": "table inet filter {\n\tchain in {\n\t}\n}",
+				"etc/systemd/system/sysinit.target.wants/nftables.service": ""},
+			map[string]string{"table inet filter": `printf '\n%s\n' 'insert rule inet filter in ip saddr { 10.0.0.11-10.0.0.12 } ` +
+				`tcp dport { 2380 } accept' | tee -a /etc/nftables.conf | nft -f -`}},
+		"iptables": {"table ip filter { chain INPUT { type filter hook input priority 0; tcp dport 2380 drop; } }", nil,
+			map[string]string{"table ip filter": "-s 10.0.0.12 -m multiport --dports 2380 -j ACCEPT\n" + persistHint}},
 		"a table of their own": {"table inet filter { chain in { type filter hook input priority 0; policy drop; tcp dport 2380 accept; } }", nil,
 			map[string]string{"table inet filter": "chain in in table inet filter drops packets by default [5432]\n" +
 				"nft insert rule inet filter in ip saddr { 10.0.0.11-10.0.0.12 } tcp dport { 5432 } accept\n"}},

@@ -132,7 +132,10 @@ func (t *foreignTable) readSets(conn *nftables.Conn, nftTable *nftables.Table, m
 	return nil
 }
 
-// packet is the first packet of a TCP connection, or a heartbeat, from another host.
+// localhost is the source of the local Patroni's connections to etcd.
+var localhost = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+
+// packet is the first packet of a TCP connection, or a heartbeat, from another host or from loopback.
 type packet struct {
 	port   uint16
 	from   netip.Addr // zero means any source
@@ -235,7 +238,7 @@ func (t *foreignTable) evalRule(exprs []expr.Any, p packet) (certain bool, verdi
 		case *expr.Bitwise:
 			metaKey, value = 0, evalBitwise(value, e)
 		case *expr.Cmp:
-			matches, known = evalCmp(metaKey, value, e)
+			matches, known = p.evalCmp(metaKey, value, e)
 		case *expr.Range:
 			matches, known = evalRange(value, e)
 		case *expr.Lookup:
@@ -315,15 +318,16 @@ func evalBitwise(value []byte, e *expr.Bitwise) []byte {
 
 // evalCmp, evalRange and evalLookup report whether the packet matches and whether that result is known.
 
-func evalCmp(metaKey expr.MetaKey, value []byte, e *expr.Cmp) (matches, known bool) {
+func (p packet) evalCmp(metaKey expr.MetaKey, value []byte, e *expr.Cmp) (matches, known bool) {
 	var c int
 	switch {
 	case value != nil && len(value) == len(e.Data):
 		c = bytes.Compare(value, e.Data)
-	case metaKey == expr.MetaKeyIIF && len(e.Data) == 4 && binaryutil.NativeEndian.Uint32(e.Data) == 1:
-		c = 1 // index 1 is lo, and the packet is remote
-	case metaKey == expr.MetaKeyIIFNAME && bytes.Equal(bytes.TrimRight(e.Data, "\x00"), []byte("lo")):
-		c = 1
+	case metaKey == expr.MetaKeyIIF && len(e.Data) == 4 && binaryutil.NativeEndian.Uint32(e.Data) == 1, // index 1 is lo
+		metaKey == expr.MetaKeyIIFNAME && bytes.Equal(bytes.TrimRight(e.Data, "\x00"), []byte("lo")):
+		if p.from != localhost {
+			c = 1
+		}
 	case metaKey == expr.MetaKeyMARK && bytes.Equal(e.Data, admittedMarkBytes):
 		c = 1 // only pgha sets this mark
 	default:

@@ -33,7 +33,7 @@ func TestUFWFindings(t *testing.T) {
 			p := Policy{Mode: tc.mode, Mark: tc.mark, Ports: Ports{EtcdClient: 2379, API: 8432}, Members: addrs("10.0.0.11")}
 			mustApply(t, newFirewall(t, ns), p)
 			nft(t, ns, "table ip filter { chain ufw-after-input { "+tc.rules+"; }\n"+
-				"chain INPUT { type filter hook input priority 0; policy drop; jump ufw-after-input; }\n}", "-f", "-")
+				"chain INPUT { type filter hook input priority 0; policy drop; iifname lo accept; jump ufw-after-input; }\n}", "-f", "-")
 			got := findOthers(t, ns, p, t.TempDir())
 			if len(got) != 1 || !slices.Equal(got[0].BlockedPorts, tc.ports) || got[0].BlocksHeartbeat != tc.heartbeat ||
 				got[0].Advice != tc.advice {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -350,25 +349,4 @@ func (l *logReader) close() {
 			_ = f.Close() // read-only
 		}
 	}
-}
-
-// LastError returns the daemon's last error message, for display while the daemon is down. since is when the host became this
-// node. The result includes a timestamp, because the error may be old.
-func (f Files) LastError(since time.Time) string {
-	last := ""
-	err := f.Stream(context.Background(), Query{Component: Pgha, Since: since, Level: slog.LevelError, Lines: 1}, Sink{
-		Record: func(r Record) error {
-			last = strings.TrimSuffix(fmt.Sprintf("%s: %v", r.Msg, cmp.Or[any](r.Fields["err"], "")), ": ")
-			if text, ok := r.Fields["text"].(string); ok && r.Msg == "event" {
-				last = text
-			}
-			last += r.Time.UTC().Format(" (" + time.DateTime + " UTC)")
-			return nil
-		},
-		Past: func() error { return nil },
-	})
-	if err != nil {
-		return ""
-	}
-	return last
 }

@@ -227,26 +227,3 @@ func TestRotationLosesNoLines(t *testing.T) {
 		t.Errorf("read %q", got)
 	}
 }
-
-func TestLastError(t *testing.T) {
-	f := tempFiles(t)
-	if got := f.LastError(time.Time{}); got != "" {
-		t.Errorf("an error without a log: %q", got)
-	}
-	writeFile(t, f.Daemon, logLine("pgha", "ERROR", "old", "")+logLine("pgha", "ERROR", "problem", `,"err":"disk full"`)+
-		logLine("etcd", "ERROR", "noise", "")+logLine("pgha", "INFO", "fine", "")+"{cut")
-	if got := f.LastError(time.Time{}); got != "problem: disk full (2026-01-02 03:04:05 UTC)" {
-		t.Errorf("last error is %q", got)
-	}
-	if got := f.LastError(time.Date(2026, 1, 3, 0, 0, 0, 0, time.UTC)); got != "" {
-		t.Errorf("an error of the host's former life: %q", got)
-	}
-	writeFile(t, f.Daemon, logLine("pgha", "ERROR", "alone", ""))
-	if got := f.LastError(time.Time{}); got != "alone (2026-01-02 03:04:05 UTC)" {
-		t.Errorf("last error is %q", got)
-	}
-	writeFile(t, f.Daemon, logLine("pgha", "ERROR", "event", `,"kind":"fault","text":"etcd: disk full"`))
-	if got := f.LastError(time.Time{}); got != "etcd: disk full (2026-01-02 03:04:05 UTC)" {
-		t.Errorf("last error is %q", got)
-	}
-}

@@ -113,6 +113,9 @@ func (r Record) body() string {
 	b.WriteString(r.Msg)
 	for _, k := range slices.Sorted(maps.Keys(r.Fields)) {
 		v := fmt.Sprint(r.Fields[k])
+		if number, ok := r.Fields[k].(float64); ok {
+			v = strconv.FormatFloat(number, 'f', -1, 64) // without an exponent
+		}
 		if k == "stream" || v == "" || r.Fields[k] == nil || isRedundantField(r, k, v) {
 			continue
 		}

@@ -101,7 +101,7 @@ func Default() File {
 func Load(path string) (File, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return File{}, fmt.Errorf("%s does not exist: this host is not a node yet (pgha init, or pgha join TOKEN)", path)
+		return File{}, fmt.Errorf("%s does not exist", path)
 	}
 	if err != nil {
 		return File{}, fmt.Errorf("read configuration: %w", err)

@@ -151,8 +151,8 @@ func TestConfigRoundTrip(t *testing.T) {
 
 func TestLoadConfigMissing(t *testing.T) {
 	_, err := Load(filepath.Join(t.TempDir(), "pgha.yml"))
-	if err == nil || !strings.Contains(err.Error(), "pgha init, or pgha join") {
-		t.Errorf("error %v does not say what to do", err)
+	if err == nil || !strings.Contains(err.Error(), "pgha.yml does not exist") {
+		t.Errorf("error %v does not name the missing file", err)
 	}
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "pgha.yml"), 0o700); err != nil {

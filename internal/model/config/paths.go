@@ -31,6 +31,12 @@ func (p Paths) Config() string { return filepath.Join(p.Etc, "pgha.yml") }
 // State returns the path of the file that identifies this node and its cluster.
 func (p Paths) State() string { return filepath.Join(p.Lib, "state.json") }
 
+// Spares returns the directory with a second copy of each file that the node cannot make again.
+func (p Paths) Spares() string { return filepath.Join(p.Lib, "spare") }
+
+// SpareOf returns the path of a file's spare copy.
+func (p Paths) SpareOf(path string) string { return filepath.Join(p.Spares(), filepath.Base(path)) }
+
 // Socket returns the path of the local API's unix socket.
 func (p Paths) Socket() string { return filepath.Join(p.Run, "pgha.sock") }
 
@@ -77,6 +83,9 @@ func (p Paths) SealingKey() string { return filepath.Join(p.PKI(), "sealing.key"
 // SealedCAKey returns the path of the encrypted CA key.
 func (p Paths) SealedCAKey() string { return filepath.Join(p.PKI(), "ca.key.sealed") }
 
+// CAStep returns the path of the last step of a CA rotation that this node has applied.
+func (p Paths) CAStep() string { return filepath.Join(p.PKI(), "ca.step") }
+
 // Notifications returns the path of the encrypted notification targets, with the sent and queued messages.
 func (p Paths) Notifications() string { return filepath.Join(p.Lib, "notifications.json") }
 
@@ -102,8 +111,8 @@ func (p Paths) BackupSettings() string { return filepath.Join(p.Backup(), "setti
 // BackupRun returns the directory of pgBackRest's locks.
 func (p Paths) BackupRun() string { return filepath.Join(p.Run, "backup") }
 
-// BackupConnect returns the path of the program that connects pgBackRest to its peer on another host.
-func (p Paths) BackupConnect() string { return filepath.Join(p.Backup(), "connect") }
+// BackupConnect returns the path of the script that connects pgBackRest to its peer on another host. Lib may be mounted with noexec.
+func (p Paths) BackupConnect() string { return filepath.Join(p.Etc, "connect") }
 
 // BackupSocket returns the path of the socket that the BackupConnect program uses.
 func (p Paths) BackupSocket() string { return filepath.Join(p.Run, "backup.sock") }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/remedy"
 	"pgha/internal/model/cluster"
 )
 
@@ -59,30 +60,56 @@ type State struct {
 // ErrNoNode says that this host is not a node of any cluster.
 var ErrNoNode = errors.New("this host is not a node of a cluster: run pgha init for a new cluster, or pgha join TOKEN")
 
-// DamagedFileRemedy is the advice for a file that only this node had.
-const DamagedFileRemedy = "restore it from a backup, or run pgha reset --force, which moves the data aside, and join again"
-
-// LoadState reads the state. It returns ErrNoNode if the host has none.
+// LoadState reads the state. It returns ErrNoNode if the host is no node. If the state is lost or damaged, the error has a command
+// (package remedy), and the result has the names from the configuration.
 func LoadState(p Paths) (State, error) {
-	var s State
-	err := fsx.ReadJSON(p.State(), &s)
-	if errors.Is(err, fs.ErrNotExist) {
-		return s, ErrNoNode
+	data, err := fsx.ReadFile(p.State())
+	isMissing := errors.Is(err, fs.ErrNotExist)
+	if err != nil && !isMissing {
+		return State{}, fmt.Errorf("read node state: read %s: %w", p.State(), err)
 	}
-	if errors.As(err, new(*json.SyntaxError)) || errors.As(err, new(*json.UnmarshalTypeError)) {
-		return s, fmt.Errorf("read node state: %w: %s", err, DamagedFileRemedy)
+	s, err := parseState(p, data)
+	if err == nil {
+		return s, nil
 	}
-	if err != nil {
-		return s, fmt.Errorf("read node state: %w", err)
+	cfg, configErr := Load(p.Config())
+	s = State{ClusterName: cfg.Cluster, Node: cfg.Name, Role: cfg.Role}
+	if isMissing {
+		err = fmt.Errorf("%s is missing", p.State())
+	}
+	if _, spareErr := LoadSpareState(p); spareErr == nil {
+		return s, remedy.With(err, remedy.Fix)
+	}
+	if isMissing && configErr != nil {
+		return State{}, ErrNoNode
+	}
+	if isMissing {
+		err = fmt.Errorf("%w (if %s has a disk of its own, mount it instead)", err, p.Lib)
+	}
+	return s, WithRejoinRemedy(p, s.Node, err)
+}
+
+// LoadSpareState reads the spare copy of the state.
+func LoadSpareState(p Paths) (State, error) { return parseState(p, p.ReadSpare(p.State())) }
+
+func parseState(p Paths, data []byte) (s State, err error) {
+	if err := json.Unmarshal(data, &s); err != nil {
+		return s, fmt.Errorf("%s is damaged: %w", p.State(), err)
 	}
 	if s.ClusterID == "" || s.Node == "" {
-		return s, fmt.Errorf("read node state: %s lacks the cluster ID or node name: %s", p.State(), DamagedFileRemedy)
+		return s, fmt.Errorf("%s lacks the cluster ID or node name", p.State())
 	}
 	return s, nil
 }
 
 // Save writes the state durably.
-func (s State) Save(p Paths) error { return fsx.WriteJSON(p.State(), s, 0o600) }
+func (s State) Save(p Paths) error {
+	if err := fsx.WriteJSON(p.State(), s, 0o600); err != nil {
+		return err
+	}
+	p.UpdateSpare(p.State())
+	return nil
+}
 
 // CachedMembers returns the member list that the daemon last wrote to disk. It is empty on a node that has never reached its cluster.
 func CachedMembers(p Paths) ([]cluster.Member, error) {
@@ -101,19 +128,25 @@ func LoadNode(p Paths) (State, File, error) {
 	if err != nil {
 		return state, File{}, err
 	}
+	cfg, err := LoadFor(p, state)
+	return state, cfg, err
+}
+
+// LoadFor reads the configuration, and checks that it describes the node of state.
+func LoadFor(p Paths, state State) (File, error) {
 	if state.Phase != PhaseReady {
-		return state, File{}, fmt.Errorf("%s was interrupted on this host: run the same command again, or pgha reset", SetupCommand(state))
+		return File{}, fmt.Errorf("%s was interrupted on this host: run the same command again, or pgha reset", SetupCommand(state))
 	}
 	cfg, err := Load(p.Config())
 	if err != nil {
-		return state, File{}, err
+		return File{}, err
 	}
 	if cfg.Name != state.Node || cfg.Cluster != state.ClusterName || cfg.Role != state.Role {
-		return state, cfg, fmt.Errorf("%s describes the %s node %q of cluster %q, "+
-			"but the data on disk belongs to the %s node %q of cluster %q: correct the configuration, or run pgha reset",
+		return cfg, fmt.Errorf("%s describes the %s node %q of cluster %q, "+
+			"but the data on disk belongs to the %s node %q of cluster %q (a host that is to become another node needs pgha reset)",
 			p.Config(), cfg.Role, cfg.Name, cfg.Cluster, state.Role, state.Node, state.ClusterName)
 	}
-	return state, cfg, nil
+	return cfg, nil
 }
 
 // SetupCommand returns the command that set up this node, or began to.

@@ -58,6 +58,9 @@ func awaitReport(f Facts, m api.MemberStatus, unknown string) api.NextSteps {
 		return other.Name != m.Name && !other.Remote && usable.Reaches(newestCopy(m))
 	}
 	step := api.NextStep{Action: api.StepRepairHost, Node: m.Name, Text: "if that lasts, run pgha doctor on " + m.Name}
+	if len(Causes(f).On(m.Name)) > 0 { // it replaces the wait
+		step.Text = "if that does not help, run pgha doctor on " + m.Name
+	}
 	switch {
 	case isKnown && slices.ContainsFunc(f.Members, hasAsMuch):
 		step.Text += "; if that node cannot be repaired, run systemctl stop pgha there, and ask another one, which has all its commits"

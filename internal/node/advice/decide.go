@@ -13,8 +13,8 @@ import (
 	"pgha/internal/pg/pgprogress"
 )
 
-// Decide returns the alternatives for the next step. There are none if a primary serves and no member or copy is missing.
-func Decide(f Facts) api.NextSteps {
+// decideFromState is [Decide] without the causes that the members have found.
+func decideFromState(f Facts) api.NextSteps {
 	self := f.member(f.Self)
 	switch {
 	case self.OutOfService == api.CodeGenerationReplaced, self.OutOfService == api.CodeRemoved:
@@ -76,7 +76,7 @@ func learnState(f Facts) (steps api.NextSteps) {
 	case len(repairEtcd(f, f.member(f.Self))) > 0:
 		steps = repairEtcd(f, f.member(f.Self))
 	case f.Quorum == QuorumUnknown:
-		steps = wait("wait for this node to start")
+		steps = wait("wait for this node to start" + ifItLasts(f.Self))
 	default:
 		silent := f.membersWhere(func(m api.MemberStatus) bool { return m.Voter() && !m.Reachable })
 		steps = wait("if this persists, fix the link between this node and " + cmp.Or(strings.Join(names(silent), " and "), "etcd's leader"))
@@ -109,7 +109,7 @@ func regainQuorum(f Facts) api.NextSteps {
 		if repair := repairEtcd(f, m); len(repair) > 0 {
 			return append(steps, repair...)
 		}
-		return append(steps, wait("wait: etcd is starting on "+m.Name)...)
+		return append(steps, wait("wait: etcd is starting on "+m.Name+ifItLasts(m.Name))...)
 	}
 	return append(steps, continueWithNewest(f, steps)...)
 }

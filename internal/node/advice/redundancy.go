@@ -60,12 +60,12 @@ func ForMember(f Facts, m api.MemberStatus) api.NextSteps {
 		return api.NextSteps{{Action: api.StepRepairHost, Node: f.Primary, Text: text}}
 	case m.OutOfService != "":
 		step := run(m.Name, "pgha reset --force")
-		step.Text = fmt.Sprintf("run pgha reset --force on %s, which moves its data aside, then on %s: pgha member replace %[1]s",
-			m.Name, f.Primary)
+		step.Text = fmt.Sprintf("%s must join again with pgha member replace %[1]s on %s; first move its data aside, on %[1]s: %[3]s",
+			m.Name, f.Primary, step.Command)
 		return unlessLastIntactCopy(f, m, step)
 	case m.EtcdDiffers:
 		step := run(m.Name, "pgha reset")
-		step.Text = "on " + m.Name + " run pgha reset, then join it again"
+		step.Text = m.Name + " must join again; first, on " + m.Name + " run pgha reset"
 		return unlessLastIntactCopy(f, m, step)
 	case m.DataDir.State == api.DataDirUnmounted:
 		return api.NextSteps{mountDisk(m)}
@@ -90,11 +90,13 @@ func restartReplica(f Facts, m api.MemberStatus) api.NextSteps {
 		return unlessLastIntactCopy(f, m, reinit)
 	case m.Data.IsDamaged():
 		return nil
+	case failsToStart(m) && !isDataAtFault(m): // a copy would fail in the same way
+		return api.NextSteps{repairPostgres(m)}
 	case failsToStart(m):
 		reinit.Text = "if that cannot be repaired: " + reinit.Command
 		return append(api.NextSteps{repairPostgres(m)}, unlessLastIntactCopy(f, m, reinit)...)
 	}
-	return wait("wait until PostgreSQL runs on " + m.Name)
+	return wait("wait until PostgreSQL runs on " + m.Name + ifItLasts(m.Name))
 }
 
 // Replace returns the step that gives up a silent member, if the cluster can do without it.

@@ -11,6 +11,11 @@ import (
 
 func wait(text string) api.NextSteps { return api.NextSteps{{Action: api.StepWait, Text: text}} }
 
+// ifItLasts ends a wait that shows no progress of its own.
+func ifItLasts(node string) string {
+	return "; if nothing changes within a minute, run on " + node + ": pgha doctor"
+}
+
 func run(node, command string) api.NextStep {
 	return api.NextStep{Action: api.StepRun, Node: node, Command: command, Text: command}
 }
@@ -19,12 +24,15 @@ func askNode(node string) api.NextStep {
 	return api.NextStep{Action: api.StepAskNode, Node: node, Text: "ask another node: run pgha status on " + node}
 }
 
-// StartRemedy is the remedy for a member that does not answer.
-const StartRemedy = "start the host if it is down, then run there: systemctl start pgha"
+// StartRemedy is the remedy for a member that does not answer. If its host is up, only that host knows the cause.
+const StartRemedy = "start the host if it is down, otherwise run there: pgha status"
 
 // StartHosts returns a step for each of the nodes. They share one line.
 func StartHosts(nodes ...string) (steps api.NextSteps) {
 	text := "bring back " + strings.Join(nodes, ", ") + " (its pgha does not answer): " + StartRemedy
+	if len(nodes) > 1 {
+		text = "bring back " + strings.Join(nodes, ", ") + " (their pgha does not answer): " + StartRemedy
+	}
 	for _, node := range nodes {
 		steps = append(steps, api.NextStep{Action: api.StepStartHost, Node: node, Text: text})
 	}

@@ -144,8 +144,8 @@ func stoppedServers(o observation, f advice.Facts) (out api.Conditions) {
 		if !m.Reachable || m.Role != cluster.RoleData || m.Postgres != "" {
 			continue
 		}
-		remedy := cmp.Or(m.StartFailure, "pgha logs patroni")
-		if steps := advice.ForMember(f, m); len(steps) > 1 {
+		remedy := cmp.Or(m.StartFailure, "see why on "+m.Name+": pgha logs patroni")
+		if steps := advice.ForMember(f, m); len(steps) > 1 && m.StartCommand == "" {
 			remedy += "; " + steps[1:].String()
 		}
 		if m.IsWorking(m.Work.Kind) && m.StartFailure == "" {

@@ -95,6 +95,7 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	if !node.HasMember(w.Members, o.self) { // it has not read the member list yet
 		o.reported = append(o.reported, reportedConditions(n, o.self, reports)...)
 	}
+	o.reported = append(checkOwnAddress(ctx, n, o), o.reported...)
 	o.isNew = o.hasView && o.quorum && o.lastPrimary == "" && w.View.SystemID == ""
 	o.strict, o.syncLeader, o.strictCopies = w.Settings.Strict, w.View.Sync.Leader, w.View.Sync.Strict
 	v := explainWrites(o, explainStrict(o, assess(o)))
@@ -117,26 +118,29 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	if w.Planned != nil {
 		s.Planned = &w.Planned.PlannedSwitchover
 	}
-	first := checkOwnAddress(n, o) // no other remedy works without the address
-	if len(first) > 0 {
-		s.Next = slices.Insert(s.Next, 0, api.NextStep{Action: api.StepRepairHost, Node: o.self, Text: first[0].String()})
-	}
 	notes := slices.Concat(longWork(o.members), updateNotes, pendingRestarts(o.members), uninspectedDatabases(o.members),
 		w.Major.Conditions(), invalidDatabases(o.evidence[o.leader]), caNotes(w, self.Trusted, n.Now()), s.Backups.KeyConditions(),
 		keptData(o.members), untestedPatroni(w.Members, reports), driftingClocks(o, reports), laggingReplicas(o))
-	s.Conditions = slices.Concat(first, verdictConditions(o, v), notes).Merged()
-	s.ToDo = slices.Concat(first.Lines(), v.todo, notes.Lines())
+	s.Conditions = slices.Concat(o.reported.With(api.CodeAddressLost), verdictConditions(o, v), notes).Merged()
+	s.ToDo = slices.Concat(putCausesFirst(o, v), notes.Lines())
 	s.Findings = collectFindings(w, reports, n.Now())
 	return withEndpoints(s, w)
 }
 
 // checkOwnAddress reports that this host has lost the node's address.
-func checkOwnAddress(n *node.Node, o observation) api.Conditions {
+func checkOwnAddress(ctx context.Context, n *node.Node, o observation) api.Conditions {
 	addrs, err := net.InterfaceAddrs()
-	if err != nil {
+	if err != nil || !n.Config.Address.IsValid() {
 		return nil
 	}
-	return lostAddress(n.Config.Name, n.Config.Address, addrs, o.servingPeer != "" && o.servingPeer != o.self)
+	lost := lostAddress(n.Config.Name, n.Config.Address, addrs, o.servingPeer != "" && o.servingPeer != o.self)
+	for i := range lost {
+		lost[i].Command = addAddressCommand(ctx, n.Config.Address)
+		if lost[i].Command != "" {
+			lost[i].Remedy += "; if no other host has taken it, restore it until the next boot: " + lost[i].Command
+		}
+	}
+	return lost
 }
 
 // withEndpoints adds the addresses for clients, and the settings that decide their route.
@@ -162,7 +166,11 @@ func reportedConditions(n *node.Node, name string, reports map[string]api.Report
 		conditions, prefix = n.Peers.LastDiskFailure(name), name+" last reported: "
 	}
 	for _, c := range conditions {
-		out = append(out, c.On(name).ShownAs(prefix+c.String()))
+		line := c.String()
+		if name != n.Config.Name && c.Command != "" && c.Remedy == c.Command {
+			line = c.Message + "; run on " + name + ": " + c.Command
+		}
+		out = append(out, c.On(name).ShownAs(prefix+line))
 	}
 	return out
 }

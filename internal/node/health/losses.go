@@ -14,7 +14,7 @@ func lossConditions(o observation, f advice.Facts, m api.MemberStatus) (out api.
 	add := func(code api.Code, message string) { out = append(out, code.New(message, remedyFor(f, m)).On(m.Name)) }
 	switch m.OutOfService {
 	case api.CodeEtcdDataLost:
-		add(api.CodeEtcdDataLost, "etcd's data on "+m.Name+" is missing, damaged or not mounted")
+		add(api.CodeEtcdDataLost, "etcd's data on "+m.Name+" is missing, damaged or not mounted (/var/lib/pgha/etcd)")
 	case api.CodeDiskRolledBack:
 		add(api.CodeDiskRolledBack, "the disk of "+m.Name+" was reverted to a snapshot")
 	}

@@ -2,6 +2,7 @@ package health
 
 import (
 	"slices"
+	"time"
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
@@ -64,6 +65,7 @@ func memberStatus(
 	s.DataDir, s.Repository, s.Recovery = r.DataDir, r.Repository, r.Recovery
 	if m.Role == cluster.RoleData {
 		s.Postgres, s.State, s.StartFailure = r.Postgres.Role, r.Postgres.State, r.Postgres.Failure
+		s.StartCommand = r.Postgres.FailureCommand
 		s.Astray, s.SystemID, s.Replays = r.Postgres.Astray, r.Postgres.SystemID, r.Postgres.Replays(m.Name)
 		s.NotStreaming, s.Unseen, s.Silent = r.Postgres.NotStreaming, r.Unseen, r.Silent
 		s.Ahead = slices.Contains(reports[leader].ReplicasAhead, m.Name)
@@ -88,12 +90,18 @@ func memberStatus(
 		s.LagBytes = replicationLag(m.Name, s.LSN, leader, v, reports)
 		s.UnreplayedBytes = int64(r.Postgres.Unreplayed)
 	}
+	s.CertExpires = firstExpiry(r)
+	return s
+}
+
+// firstExpiry returns when the first of a node's certificates expires, or zero if it has reported none.
+func firstExpiry(r api.Report) (first time.Time) {
 	for _, c := range r.Certs {
-		if s.CertExpires.IsZero() || c.NotAfter.Before(s.CertExpires) {
-			s.CertExpires = c.NotAfter
+		if first.IsZero() || c.NotAfter.Before(first) {
+			first = c.NotAfter
 		}
 	}
-	return s
+	return first
 }
 
 // anyVoterHasLeader ignores learners, which do not notice the loss of their leader.

@@ -110,7 +110,7 @@ func TestAssess(t *testing.T) {
 			o.members[2].EtcdAway, o.reported = api.EtcdStopped, reportedBy(o.members[2].Name, "etcd: no space")
 			o.reported[0].Code = api.CodeEtcd
 		}, api.NoLeader, false,
-			"n2 does not answer and etcd on w does not run: 1 of 3 voters are not a quorum", "systemctl start pgha\nw: etcd: no space", false},
+			"n2 does not answer and etcd on w does not run: 1 of 3 voters are not a quorum", "pgha status\nw: etcd: no space", false},
 		{"cut off from etcd's leader", func(o *observation) { o.quorum, o.partitioned, o.members[2].Reachable = false, true, false },
 			api.Unknown, false, "this node's etcd is cut off from the etcd leader", "fix the link between this node and w", false},
 		{"cut off from etcd's leader alone", func(o *observation) { o.quorum, o.partitioned = false, true },

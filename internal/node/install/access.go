@@ -3,12 +3,6 @@ package install
 import (
 	"fmt"
 	"io/fs"
-	"path/filepath"
-	"slices"
-
-	"pgha/internal/model/cluster"
-	"pgha/internal/model/config"
-	"pgha/internal/model/pki"
 )
 
 // Files are checked before they are trusted. The daemon runs as root, so a file that others can write lets them control it. A
@@ -34,6 +28,10 @@ type accessRule struct {
 	needs       fs.FileMode // the permissions without which a child process fails
 	// alwaysRepair is for files that the daemon writes again, or whose content gives no control over it.
 	alwaysRepair bool
+	// ownerOnly is for logs, whose owner and readers are the administrator's choice. The owner must be able to write them.
+	ownerOnly bool
+	ifLost    Recovery
+	optional  bool // a healthy node may lack it
 }
 
 // fileAttrs are the actual mode and owner of a path.
@@ -70,7 +68,7 @@ type deviations struct {
 	openToOthers   bool // through the mode or through a wrong group
 	othersCanWrite bool
 	involvesGroup  bool // any group has access, even root's, or the group is not the rule's
-	tooStrict      bool // for a child process
+	tooStrict      bool // for the owner or a child process
 }
 
 func (r accessRule) compare(have fileAttrs) deviations {
@@ -94,8 +92,19 @@ func (r accessRule) compare(have fileAttrs) deviations {
 		openToOthers:   exposed != 0,
 		othersCanWrite: exposed&(groupWrite|otherWrite) != 0,
 		involvesGroup:  wrongGroup || perm&groupBits != 0,
-		tooStrict:      r.needs&^perm != 0 || (wrongGroup && r.needs&groupBits != 0),
+		tooStrict:      (r.needs|r.ownerNeeds())&^perm != 0 || (wrongGroup && r.needs&groupBits != 0),
 	}
+}
+
+// ownerNeeds returns the permissions without which the owner fails. On a witness, even root is bound by them.
+func (r accessRule) ownerNeeds() fs.FileMode {
+	switch {
+	case r.dir:
+		return 0o700
+	case r.ownerOnly:
+		return 0o600
+	}
+	return 0o400
 }
 
 func (r accessRule) isPublic() bool { return r.mode&otherRead != 0 }
@@ -109,6 +118,8 @@ func decideAccess(want accessRule, have fileAttrs) (accessAction, string) {
 	neverRefused := want.dir || want.alwaysRepair
 	switch {
 	case d.wrongType && want.alwaysRepair: // chmod cannot repair a type, and such a path never stops the daemon
+		return accessOK, ""
+	case want.ownerOnly && !d.tooStrict:
 		return accessOK, ""
 	case d.wrongType:
 		return accessReplace, "is a " + fileKind(have.mode)
@@ -142,67 +153,4 @@ func fileKind(m fs.FileMode) string {
 		return "symbolic link"
 	}
 	return "special file"
-}
-
-// accessRules returns the rules for the daemon's paths, with directories before their contents.
-func accessRules(p config.Paths, role cluster.NodeRole, keys pki.Dir, owners Owners) []accessRule {
-	out := []accessRule{
-		{path: p.Etc, dir: true, mode: 0o755}, {path: p.Lib, dir: true, mode: 0o711, needs: 0o001}, {path: p.Run, dir: true, mode: 0o711},
-		{path: p.Log, dir: true, mode: 0o755}, {path: p.PKI(), dir: true, mode: 0o711, needs: 0o001},
-		{path: p.Etcd(), dir: true, mode: 0o700}, {path: p.Snapshots(), dir: true, mode: 0o700},
-		{path: p.Config(), mode: 0o644}, {path: keys.CAPath(), mode: 0o644, needs: 0o004},
-	}
-	for _, path := range []string{p.State(), p.Roster(), p.Events(), p.Trial(), p.Generation(), p.Known(), p.Marks(), p.Notifications()} {
-		out = append(out, accessRule{path: path, mode: 0o600})
-	}
-	for _, r := range role.Roles() {
-		o := keys.Owners[r]
-		out = append(out,
-			accessRule{path: keys.BundlePath(r), mode: 0o600, uid: o.UID, gid: o.GID, needs: 0o400,
-				sensitivity: holdsKey, remedy: "pgha cert renew"})
-	}
-	out = appendUnlisted(out, accessRule{path: filepath.Join(p.Lib, "*.json"), mode: 0o600})
-	if role != cluster.RoleData {
-		return out
-	}
-	pg, ha := int(owners.Postgres.GID), int(owners.HAProxy.GID)
-	out = append(out,
-		accessRule{path: p.SealingKey(), mode: 0o600, sensitivity: holdsKey,
-			remedy: "pgha rotate passwords and pgha rotate ca"}, // this key decrypts both
-		// These files are encrypted and useless without that key.
-		accessRule{path: p.SealedCAKey(), mode: 0o600}, accessRule{path: p.Secrets(), mode: 0o600},
-		accessRule{path: keys.BundlePath(pki.RolePooler), mode: 0o600, sensitivity: holdsKey, remedy: "pgha cert renew"},
-		accessRule{path: p.StatsPassword(), mode: 0o600, sensitivity: holdsPassword},
-		accessRule{path: p.PatroniDir(), dir: true, mode: 0o750, gid: pg, needs: 0o050},
-		accessRule{path: p.PatroniYML(), mode: 0o640, gid: pg, needs: 0o040, sensitivity: holdsPassword},
-		accessRule{path: p.HAProxyDir(), dir: true, mode: 0o750, gid: ha, needs: 0o050},
-		accessRule{path: p.HAProxyCfg(), mode: 0o640, gid: ha, needs: 0o040, sensitivity: holdsPassword},
-	)
-	return appendUnlisted(out,
-		accessRule{path: keys.BundlePath(pki.RoleServer), mode: 0o600, uid: int(owners.Postgres.UID), gid: pg, needs: 0o400},
-		accessRule{path: filepath.Join(p.PKI(), "*.crt"), mode: 0o644, needs: 0o004},
-		accessRule{path: filepath.Join(p.PatroniDir(), "*.py"), mode: 0o644, needs: 0o004},
-		accessRule{path: filepath.Join(p.Lib, "postgres"), dir: true, mode: 0o755, needs: 0o001},
-		accessRule{path: filepath.Join(p.Lib, "postgres", "[0-9][0-9]"), dir: true, mode: 0o750,
-			uid: int(owners.Postgres.UID), needs: 0o700},
-		accessRule{path: p.DataMounts(), mode: 0o644, needs: 0o004},
-		accessRule{path: p.Backup(), dir: true, mode: 0o750, gid: pg, needs: 0o050},
-		accessRule{path: p.BackupConf(), mode: 0o640, gid: pg, needs: 0o040},
-		accessRule{path: p.BackupConnect(), mode: 0o755, gid: pg, needs: 0o050},
-		accessRule{path: p.BackupSettings(), mode: 0o600},
-	)
-}
-
-// appendUnlisted adds a rule that never refuses for each path that matches a pattern and has no rule yet.
-func appendUnlisted(rules []accessRule, patterns ...accessRule) []accessRule {
-	for _, rule := range patterns {
-		paths, _ := filepath.Glob(rule.path) // the pattern is valid
-		for _, path := range paths {
-			if !slices.ContainsFunc(rules, func(r accessRule) bool { return r.path == path }) {
-				rule.path, rule.alwaysRepair = path, true
-				rules = append(rules, rule)
-			}
-		}
-	}
-	return rules
 }

@@ -15,8 +15,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"pgha/internal/base/remedy"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
+	"pgha/supervisor"
+	"pgha/tests/kit/must"
 )
 
 func checkDataNodeAccess(p config.Paths) ([]string, error) {
@@ -34,16 +37,16 @@ func TestFixAccess(t *testing.T) {
 		if out, err := exec.CommandContext(t.Context(), mistake[0], append(mistake[1:], p.Lib, p.Etc)...).CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
-		if fixed, _ := FixAccess(p, func([]string) error { return errors.New("no") }); fixed {
-			t.Errorf("%v: fixed without confirmation", mistake)
+		if plan := strings.Join(PlanFix(p), "\n"); !strings.Contains(plan, p.SealingKey()) || !strings.Contains(plan, "if you trust") {
+			t.Errorf("%v: plan: %s", mistake, plan)
 		}
 		_, err := checkDataNodeAccess(p)
-		for _, want := range []string{p.State(), p.Config(), p.SealingKey(), config.AdminBundlePath(p), FixCommand} {
+		for _, want := range []string{p.State(), p.Config(), p.SealingKey(), config.AdminBundlePath(p), remedy.Fix} {
 			if err == nil || strings.Count(err.Error(), want) != 1 {
 				t.Errorf("%v: got %v, want %s once", mistake, err, want)
 			}
 		}
-		if _, err := FixAccess(p, func([]string) error { return nil }); err != nil {
+		if err := Fix(p); err != nil {
 			t.Errorf("%v: fix: %v", mistake, err)
 		}
 		if repaired, err := checkDataNodeAccess(p); err != nil || len(repaired) > 0 {
@@ -58,7 +61,7 @@ func TestCheckStartListsDamagedFiles(t *testing.T) {
 		damage string
 		wants  []string
 	}{
-		{p.Marks(), []string{p.Marks(), "delete it"}},
+		{p.Marks(), []string{p.Marks(), "no spare copy"}},
 		{p.Config(), []string{p.Marks(), p.Config()}},
 		{p.State(), []string{p.State(), "pgha reset --force"}},
 	} {
@@ -242,3 +245,28 @@ func initTestNode(t testing.TB) (config.Paths, config.State) {
 }
 
 var testSettings = cluster.Settings{Profile: "fast", ClientNets: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/16")}}
+
+func TestRepositoryIsGivenBackWithoutSecretsAndLinks(t *testing.T) {
+	const former, present = 20001, 20002
+	base := t.TempDir()
+	at := func(name string) string { return filepath.Join(base, name) }
+	must.Succeed(t, os.MkdirAll(at("repo/id/archive"), 0o700))
+	want := map[string]int{"repo/id/archive/wal": present, "repo/id/recovery-key": former, "linked": former, "pointed-to": former}
+	for name := range want {
+		must.Succeed(t, errors.Join(os.WriteFile(at(name), nil, 0o600), os.Chown(at(name), former, former)))
+	}
+	want["repo/id/roots"], want["repo/id/archive"] = 0, present
+	must.Succeed(t, errors.Join(os.WriteFile(at("repo/id/roots"), nil, 0o600), os.Link(at("linked"), at("repo/id/hard")),
+		os.Symlink("../../pointed-to", at("repo/id/outside")), os.Symlink("recovery-key", at("repo/id/inside"))))
+	user := supervisor.User{UID: present, GID: present}
+	must.Succeed(t, chownTree(at("repo"), user, false))
+	for name, uid := range want {
+		var st syscall.Stat_t
+		if err := syscall.Lstat(at(name), &st); err != nil || int(st.Uid) != uid {
+			t.Errorf("%s belongs to %d, want %d: %v", name, st.Uid, uid, err)
+		}
+	}
+	if hasForeignEntry(at("repo"), user) {
+		t.Error("the repair would be offered again")
+	}
+}

@@ -13,9 +13,6 @@ import (
 	"pgha/internal/model/config"
 )
 
-// FixCommand repairs the modes and owners that the daemon refuses.
-const FixCommand = "pgha doctor --fix"
-
 // deviation is the result of comparing a path with its rule.
 type deviation struct {
 	rule   accessRule
@@ -57,6 +54,8 @@ type accessResult struct {
 	repaired  []string
 	remaining []deviation
 	failures  []error
+	// repairFailed means that one of the failures may be due to the daemon's sandbox.
+	repairFailed bool
 }
 
 // applyRules repairs the deviations up to a severity, so accessOK changes nothing. It inspects a file only after it has repaired the
@@ -83,7 +82,8 @@ func applyRules(rules []accessRule, upTo accessAction) (r accessResult) {
 
 func (r *accessResult) repair(d deviation) error {
 	if err := repairAccess(d.target, d.rule, d.have); err != nil {
-		return fmt.Errorf("%s %s, and the repair failed: %w: run %s", d.rule.path, d.text, err, FixCommand)
+		r.repairFailed = r.repairFailed || !d.rule.alwaysRepair
+		return fmt.Errorf("%s %s, and the repair failed: %w", d.rule.path, d.text, err)
 	}
 	r.repaired = append(r.repaired, d.rule.path+" "+d.text)
 	return nil
@@ -116,16 +116,16 @@ func rotationAdvice(all []deviation) string {
 	if len(commands) == 0 {
 		return ""
 	}
-	return "if another user may have taken a copy of a key, then run " + strings.Join(commands, ", ")
+	return "if another user may have taken a copy of a key, run " + strings.Join(commands, ", ") + " after this repair"
 }
 
-// refusal lists all paths that keep the daemon from starting, with one remedy.
+// refusal lists all paths that keep the daemon from starting.
 func (r *accessResult) refusal() error {
 	refused := slices.DeleteFunc(slices.Clone(r.remaining), func(d deviation) bool { return d.action != accessRefuse })
 	if len(refused) == 0 {
 		return nil
 	}
-	text := strings.Join(describeDeviations(refused), "; ") + ": run " + FixCommand + " on that host"
+	text := strings.Join(describeDeviations(refused), "; ")
 	if advice := rotationAdvice(refused); advice != "" {
 		text += "; " + advice
 	}
@@ -134,6 +134,9 @@ func (r *accessResult) refusal() error {
 
 // repairAccess sets the mode and owner. It skips an unnecessary chown, which a witness is not permitted to call.
 func repairAccess(path string, rule accessRule, have fileAttrs) error {
+	if rule.ownerOnly {
+		return os.Chmod(path, have.mode.Perm()|rule.ownerNeeds())
+	}
 	uid, gid := -1, -1
 	if have.uid != rule.uid {
 		uid = rule.uid

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"pgha/internal/base/remedy"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/patroni"
@@ -131,7 +132,7 @@ func (a *Adoption) addDefaultNotes(current []parameterValue) {
 		case p.Origin == patroni.OriginSized:
 			sized = append(sized, p.Name)
 		case !slices.Contains(current, parameterValue{p.Name, p.Value}):
-			changed = append(changed, p.Name+"="+shellQuote(p.Value))
+			changed = append(changed, p.Name+"="+remedy.Quote(p.Value))
 		}
 	}
 	if len(changed) > 0 {
@@ -185,7 +186,7 @@ func (a *Adoption) addListNote(items []string, format string) {
 func quoteList(items []string) string {
 	var quoted []string
 	for _, item := range items {
-		quoted = append(quoted, shellQuote(item))
+		quoted = append(quoted, remedy.Quote(item))
 	}
 	return strings.Join(quoted, ", ")
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -56,7 +55,7 @@ func (a *Adoption) queryRunning(ctx context.Context, major int, node netip.Addr,
 	}
 	hosts, port := listenAddresses(a.Dir, string(pidFile), node)
 	env := append([]string{"PGAPPNAME=pgha", "PGCONNECT_TIMEOUT=30", "PGCLIENTENCODING=SQL_ASCII",
-		"PGOPTIONS=" + pgsession.SuperuserOptions(major), "PGPASSWORD=" + os.Getenv("PGPASSWORD")}, supervisor.PlainEnv...)
+		"PGOPTIONS=" + pgsession.SuperuserOptions(major), "PGPASSWORD=" + run.UserVariable("PGPASSWORD")}, supervisor.PlainEnv...)
 	user := &syscall.Credential{Uid: a.server.owner.UID, Gid: a.server.owner.GID, Groups: a.server.owner.Groups}
 	script := pgsession.Script() + "SET default_transaction_read_only = on;\n" + strings.Join(copyStatements(queries), ";\n")
 	failure := errors.New("it does not listen yet")

@@ -36,17 +36,19 @@ type PackagePlan struct {
 
 // packageFacts is the input of decidePackages.
 type packageFacts struct {
-	system    host.System
-	missing   []apt.Package
-	server    int                      // the installed PostgreSQL version that the node would run, or 0
-	installed map[string]string        // the programs' versions by package name, however they were installed
-	offered   map[string]apt.Candidate // empty on a fresh cloud image
+	system     host.System
+	missing    []apt.Package
+	server     int                      // the installed PostgreSQL version that the node would run, or 0
+	installed  map[string]string        // the programs' versions by package name, however they were installed
+	patroniDir string                   // where Python finds Patroni, or ""
+	offered    map[string]apt.Candidate // empty on a fresh cloud image
 }
 
 // PlanPackages plans a data node's packages for a PostgreSQL major version, or for the host's default if major is 0. It refuses an
 // unsupported system and changes nothing.
 func PlanPackages(ctx context.Context, major int, pgdg apt.PGDG) (PackagePlan, error) {
 	f := packageFacts{system: host.LocalSystem(), missing: MissingPackages(cluster.RoleData, major), installed: installedVersions(ctx)}
+	f.patroniDir, _ = patroni.ModuleDir() // Patroni may be missing
 	if pg, err := ChoosePostgres(major); err == nil {
 		f.server = pg.Major
 	}
@@ -115,7 +117,7 @@ func decidePackages(f packageFacts, major int, pgdg apt.PGDG) (PackagePlan, erro
 	p := PackagePlan{Packages: slices.Clone(f.missing), facts: f}
 	p.Major = cmp.Or(major, f.server, defaultMajor(f.offered), f.system.Postgres)
 	// pgBackRest is absent from this check, because a node can run without backups.
-	tooOld := cmp.Or(checkVersion(patroniPackage, f.installed[patroniPackage], 0),
+	tooOld := cmp.Or(patroni.WithModuleDir(checkVersion(patroniPackage, f.installed[patroniPackage], 0), f.patroniDir),
 		checkVersion(haproxyPackage, f.installed[haproxyPackage], 0))
 	if f.system.Support == host.Refused && (tooOld != nil || len(p.unavailable(nil)) > 0) {
 		return p, fmt.Errorf("a data node cannot run on %s: %s. Use %s; this host can still be a witness. Nothing was changed",

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
@@ -101,12 +102,18 @@ func portListener(port uint16) (string, error) {
 	return proc, err
 }
 
-// PortConflicts describes the listeners on the ports of the stopped process owner.
-func PortConflicts(c config.File, owner string) (conflicts []string) {
-	for _, port := range c.Ports.Of(owner) {
-		if process, err := portListener(port); err == nil && process != "" {
-			conflicts = append(conflicts, fmt.Sprintf("port %d is taken by %s, and %s cannot start without it", port, process, owner))
+// PortConflicts describes the foreign listeners on the ports of a program that does not start. ownPID is its process, if it has one.
+func PortConflicts(ports []uint16, program string, ownPID int) (conflicts api.Conditions) {
+	for _, port := range ports {
+		l, found := host.FindListener(port)
+		if !found || l.IsPgha() || l.PID != 0 && l.PID == ownPID {
+			continue
 		}
+		message := api.Printable(fmt.Sprintf("port %d is taken by %s, and %s cannot start without it", port, l, program))
+		c := api.CodePortTaken.New(message, "stop that program")
+		c.Command = l.StopCommand()
+		c.Remedy += api.Because(c.Command)
+		conflicts = append(conflicts, c)
 	}
 	return conflicts
 }
@@ -178,7 +185,8 @@ func CheckPatroni(ctx context.Context, major int) error {
 	if err != nil {
 		return fmt.Errorf("ask Patroni for its version: %w", err)
 	}
-	return cmp.Or(v.CheckSupported(), v.CheckCompatible(major))
+	dir, _ := patroni.ModuleDir() // only for the message
+	return patroni.WithModuleDir(cmp.Or(v.CheckSupported(), v.CheckCompatible(major)), dir)
 }
 
 // ChoosePostgres returns the PostgreSQL installation of the given major version, or the newest supported version if major is 0.

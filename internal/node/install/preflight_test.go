@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -108,11 +109,17 @@ func TestPortConflicts(t *testing.T) {
 	c := testConfig("n1", cluster.RoleData)
 	c.Ports = cluster.Ports{ReadOnly: netip.MustParseAddrPort(l.Addr().String()).Port()}
 	want := fmt.Sprintf("port %d is taken by install.test (pid %d), and haproxy cannot start without it", c.Ports.ReadOnly, os.Getpid())
-	if diff := cmp.Diff([]string{want}, PortConflicts(c, "haproxy")); diff != "" {
-		t.Error(diff)
+	want = regexp.QuoteMeta(want)
+	want = strings.Replace(want, ", and", `( of \S+)?, and`, 1) // the test may run in a service
+	got := PortConflicts(c.Ports.Of("haproxy"), "haproxy", 0)
+	if len(got) != 1 || !regexp.MustCompile(want).MatchString(got[0].Message) || got[0].Command == "" {
+		t.Errorf("got %+v, want %s", got, want)
 	}
-	if got := PortConflicts(c, "patroni"); got != nil {
-		t.Errorf("Patroni's port is free, and %q", got)
+	if got := PortConflicts(c.Ports.Of("haproxy"), "haproxy", os.Getpid()); got != nil {
+		t.Errorf("the program's own port: %v", got)
+	}
+	if got := PortConflicts(c.Ports.Of("patroni"), "patroni", 0); got != nil {
+		t.Errorf("Patroni's port is free, and %v", got)
 	}
 }
 

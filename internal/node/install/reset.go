@@ -119,7 +119,7 @@ func RemoveFirewall(ctx context.Context) error {
 // moveAside moves the configuration and the state directory's contents to asideDir. The state file moves last, so that an
 // incomplete reset is recognizable.
 func moveAside(p config.Paths, asideDir string) error {
-	if err := os.Mkdir(asideDir, 0o711); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := os.MkdirAll(asideDir, 0o711); err != nil {
 		return fmt.Errorf("create %s: %w", asideDir, err)
 	}
 	entries, err := os.ReadDir(p.Lib)
@@ -139,7 +139,9 @@ func moveAside(p config.Paths, asideDir string) error {
 			errs = append(errs, fmt.Errorf("move %s aside: %w", from, err))
 		}
 	}
+	move(p.Spares()) // first, or a start would undo an incomplete reset
 	move(p.Config())
+	move(p.BackupConnect())
 	for _, e := range entries {
 		// The records of pgha harden belong to the host, not to the node.
 		if path := filepath.Join(p.Lib, e.Name()); path != p.State() && e.Name() != filepath.Base(harden.DefaultDir) &&

@@ -337,7 +337,9 @@ func RemovePrepared(p config.Paths) error {
 		return errors.New("remove prepared files: this host is a node already")
 	}
 	var errs []error
-	for _, path := range []string{p.PKI(), p.Etcd(), p.Roster(), p.Secrets(), p.BackupSettings(), p.Restored(), p.Config(), p.State()} {
+	for _, path := range []string{
+		p.Spares(), p.PKI(), p.Etcd(), p.Roster(), p.Secrets(), p.BackupSettings(), p.Restored(), p.Config(), p.State(),
+	} {
 		errs = append(errs, os.RemoveAll(path))
 	}
 	return errors.Join(errs...)
@@ -349,16 +351,4 @@ func SelfMember(cfg config.File, s config.State) cluster.Member {
 		Name: cfg.Name, Role: cfg.Role, Addr: cfg.Address, Ports: cfg.Ports, SANs: s.SANs,
 		JoinedAt: s.CreatedAt, State: cluster.StateMember, Version: api.Version,
 	}
-}
-
-// CertificateError adds a remedy to an error about missing or foreign certificates. They are never regenerated: a second CA would
-// be a second cluster.
-func CertificateError(err error) error {
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("check certificates: %w: restore it from a backup, ca.crt also from another node; or take this host out with pgha reset --force and join again", err)
-	case errors.Is(err, pki.ErrOtherCluster):
-		return fmt.Errorf("check certificates: %w: put this node's own files back; or take this host out with pgha reset --force and join again", err)
-	}
-	return fmt.Errorf("check certificates: %w", err)
 }

@@ -2,6 +2,7 @@ package install
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -15,9 +16,11 @@ import (
 
 	"pgha/internal/base/pace"
 	"pgha/internal/base/pgsession"
+	"pgha/internal/base/remedy"
 	"pgha/internal/base/run"
 	"pgha/internal/base/stall"
 	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgtool"
 	"pgha/internal/pg/postgres"
 	"pgha/supervisor"
 )
@@ -29,6 +32,15 @@ type singleUser struct {
 	conf         string // path of postgresql.conf
 	owner        *supervisor.User
 	extraOptions []string // in addition to singleUserOptions
+	database     string   // postgres if empty
+	// newCommand, if set, creates the process instead of owner.
+	newCommand func(ctx context.Context, path string, args ...string) *exec.Cmd
+}
+
+// RunStopped executes statements as a superuser in a database of a stopped server that is no standby. It needs no login.
+func RunStopped(ctx context.Context, tools pgtool.Tools, dataDir, database string, statements []string) error {
+	conf := filepath.Join(dataDir, "postgresql.conf")
+	return singleUser{binDir: tools.BinDir, dir: dataDir, conf: conf, database: database, newCommand: tools.Command}.run(ctx, statements)
 }
 
 // singleUserOptions override the server's configuration. A synchronous standby would block every commit, and messages are parsed,
@@ -47,6 +59,9 @@ func (s singleUser) args(mode ...string) []string {
 }
 
 func (s singleUser) command(ctx context.Context, args ...string) *exec.Cmd {
+	if s.newCommand != nil {
+		return s.newCommand(ctx, filepath.Join(s.binDir, "postgres"), args...)
+	}
 	user := &syscall.Credential{Uid: s.owner.UID, Gid: s.owner.GID, Groups: s.owner.Groups}
 	return run.Isolated(ctx, user, supervisor.PlainEnv, filepath.Join(s.binDir, "postgres"), args...)
 }
@@ -56,16 +71,9 @@ func (s singleUser) recoverCommand() string {
 	words := []string{"runuser", "-u", patroni.OSUser, "--", filepath.Join(s.binDir, "postgres")}
 	words = append(append(words, s.args("--single")...), "-c", "synchronous_standby_names=", patroni.Superuser)
 	for i, w := range words {
-		words[i] = shellQuote(w)
+		words[i] = remedy.Quote(w)
 	}
 	return strings.Join(words, " ") + " </dev/null"
-}
-
-func shellQuote(s string) string {
-	if s != "" && strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_=./") == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
 var resultRowRE = regexp.MustCompile(`pgha:(\d+):([0-9a-f,]*)$`)
@@ -89,7 +97,7 @@ func (s singleUser) run(ctx context.Context, statements []string, queries ...que
 	for _, o := range slices.Concat(singleUserOptions, s.extraOptions) {
 		args = append(args, "-c", o)
 	}
-	cmd := s.command(ctx, append(args, patroni.Superuser)...)
+	cmd := s.command(ctx, append(args, "--", cmp.Or(s.database, patroni.Superuser))...)
 	cmd.Stdin = strings.NewReader(strings.Join(all, ";\n\n") + ";\n\n")
 	var out, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &stderr
@@ -99,7 +107,7 @@ func (s singleUser) run(ctx context.Context, statements []string, queries ...que
 		return fmt.Errorf("PostgreSQL reports: %s", text)
 	}
 	if err != nil {
-		return fmt.Errorf("run PostgreSQL in single-user mode: %w", stall.Explain(ctx, err))
+		return fmt.Errorf("run PostgreSQL without clients: %w", stall.Explain(ctx, err))
 	}
 	return scanResults(out.String(), queries)
 }

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"pgha/internal/base/remedy"
 	"pgha/internal/base/run"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/postgres"
@@ -56,7 +57,7 @@ func checkNoUserData(ctx context.Context, proc, adopt string) error {
 		}
 		return fmt.Errorf("the running PostgreSQL in %s %s, and a data node on this host would take that server offline. "+
 			"To keep serving the data, create the cluster with pgha init --adopt %s. Otherwise stop the server (%s) and repeat the command",
-			s.dir, finding, shellQuote(s.dir), s.stop)
+			s.dir, finding, remedy.Quote(s.dir), s.stop)
 	}
 	return nil
 }
@@ -112,7 +113,7 @@ func affectedServers(proc string) ([]runningServer, error) {
 func decideStopCommand(cgroup, cmdline string) string {
 	for _, unit := range strings.FieldsFunc(cgroup, func(r rune) bool { return r == '/' || r == '\n' }) {
 		if systemd.IsPostgresUnit(unit) {
-			return "systemctl stop " + shellQuote(unit)
+			return "systemctl stop " + remedy.Quote(unit)
 		}
 	}
 	// pg_ctlcluster and Patroni pass these options. Their units also control a server that was started from a shell.

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"pgha/internal/base/apt"
+	"pgha/internal/base/python"
 	"pgha/internal/base/run"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/patroni"
@@ -86,11 +87,11 @@ func tryPatroni(ctx context.Context, archive string) error {
 	if err := patroni.WriteLauncher(dir); err != nil {
 		return err
 	}
-	python, args, err := patroni.Interpreter(patroni.BinaryPath)
+	interpreter, args, err := patroni.Interpreter(patroni.BinaryPath)
 	if err != nil {
 		return err
 	}
-	cmd := run.Command(ctx, python, append(args, filepath.Join(dir, "launcher.py"), "--version")...)
+	cmd := run.Command(ctx, interpreter, append(args, python.LauncherFlags, filepath.Join(dir, "launcher.py"), "--version")...)
 	cmd.Env = append([]string{"PGHA_LAUNCHER=trial"}, supervisor.PlainEnv...)
 	if err := patroni.CheckPatches(cmd); err != nil {
 		return fmt.Errorf("%w (%w)", errPatroniUnfit, err)

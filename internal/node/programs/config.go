@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"pgha/internal/base/host"
+	"pgha/internal/base/pgdata"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
@@ -37,6 +38,7 @@ func (m *Manager) PatroniConfig(w node.World) patroni.Config {
 		HBA: w.Settings.HBA, MD5: w.Settings.MD5, Slots: w.Settings.Slots, Audit: w.Settings.Audit,
 	}
 	_, c.DataDiskBytes, _ = host.DiskFree(c.DataDir)
+	c.WALSegmentBytes = pgdata.ReadSegmentSize(c.DataDir)
 	trust := m.n.Trust()
 	c.Restricted, c.StatedAddresses = trust.Enforced, trust.Addresses
 	c.Tuning = tuningDefaults(c, w.View.Config)

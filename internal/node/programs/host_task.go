@@ -10,8 +10,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/base/apt"
 	"pgha/internal/host/floatip"
 	"pgha/internal/host/ufw"
@@ -172,28 +174,38 @@ func preserveWritablePaths(u *systemd.Unit, path string) error {
 	return nil
 }
 
-// UpdateUnit rewrites the unit files if they differ from this version's, also on a witness. They take effect at the unit's next start.
+// UpdateUnit rewrites the unit files if they are damaged or differ from this version's, also on a witness. They take effect at the
+// unit's next start.
 func UpdateUnit(ctx context.Context, n *node.Node, binary string) error {
-	old, err := os.ReadFile(systemd.UnitPath)
-	if errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Lstat(systemd.UnitPath); errors.Is(err, fs.ErrNotExist) {
 		return nil // the unit is maintained elsewhere
 	}
-	if err != nil {
-		return fmt.Errorf("read unit file: %w", err)
-	}
 	u := install.BuildUnit(n.Paths, n.Config, binary)
-	if err := preserveWritablePaths(&u, systemd.UnitPath); err != nil {
-		return err
-	}
-	text, err := systemd.UnitText(u)
-	current := string(text) == string(old) && systemd.NeedrestartKept() && (u.Witness || apt.HasUpdateExclusions() && apt.HasHook())
-	if err != nil || current {
-		return err
+	damage := slices.Concat(systemd.DamagedUnits(), systemd.DamagedSettings(u.Witness))
+	if len(damage) == 0 {
+		if current, err := isUnitCurrent(u); err != nil || current {
+			return err
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, hostUnitTimeout)
 	defer cancel()
 	if err := runOutsideSandbox(ctx, n.Paths, binary, hostWriteUnit, binary); err != nil {
 		return fmt.Errorf("renew %s: %w", systemd.UnitName, err)
 	}
+	if len(damage) > 0 {
+		n.Event(api.EventConfig, n.Config.Name, api.ActorPgha, "%s: repaired", strings.Join(damage, "; "))
+	}
 	return nil
+}
+
+func isUnitCurrent(u systemd.Unit) (bool, error) {
+	old, err := os.ReadFile(systemd.UnitPath)
+	if err != nil {
+		return false, fmt.Errorf("read unit file: %w", err)
+	}
+	if err := preserveWritablePaths(&u, systemd.UnitPath); err != nil {
+		return false, err
+	}
+	text, err := systemd.UnitText(u)
+	return string(text) == string(old), err
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/remedy"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/patroni"
 )
@@ -38,7 +39,8 @@ func (m *Manager) CheckConfiguration(ctx context.Context) error {
 	dataDir := m.n.Config.Postgres.DataDir
 	base, auto := baseConfPath(dataDir), filepath.Join(dataDir, patroni.AutoConf)
 	if lacksBaseConf(dataDir) {
-		return fmt.Errorf("%[1]s is missing: cp -p %[1]s.backup %[1]s", base)
+		const restore = "runuser -u " + patroni.OSUser + " -- cp -p %[1]s.backup %[1]s" // root must not follow that user's links
+		return remedy.With(fmt.Errorf("%s is missing", base), fmt.Sprintf(restore, remedy.Quote(base)))
 	}
 	stamps := fileStamps{}
 	stamps.add(filepath.Join(m.n.Config.Postgres.BinDir, "../lib"))
@@ -54,8 +56,7 @@ func (m *Manager) CheckConfiguration(ctx context.Context) error {
 		m.accepted = acceptedConfig{stamp, time.Now()}
 	}
 	if errors.As(err, new(rejectedError)) {
-		return fmt.Errorf("%w: correct %s, %s or a file that they include; pgha config shows the cluster's own settings",
-			err, auto, filepath.Base(base))
+		return fmt.Errorf("%w; the setting is in %s, in %s, in a file that they include, or in pgha config", err, auto, filepath.Base(base))
 	}
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgsession"
+	"pgha/internal/base/python"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
@@ -28,7 +29,7 @@ func (m *Manager) patroniCommand(argument string) (path string, args []string, e
 		return "", nil, err
 	}
 	path, args, err = patroni.Interpreter(patroni.BinaryPath)
-	return path, append(args, launcher, argument), err
+	return path, append(args, python.LauncherFlags, launcher, argument), err
 }
 
 func (m *Manager) patroniSpec(path string, args []string) supervisor.Spec {
@@ -57,7 +58,7 @@ func (m *Manager) patroniSpec(path string, args []string) supervisor.Spec {
 		StopSignal: syscall.SIGTERM, Grace: 90 * time.Second,
 		// SIGTERM would stop PostgreSQL. After SIGKILL, the new Patroni takes over the running server.
 		ReplaceSignal: syscall.SIGKILL,
-		Restart: supervisor.RestartPolicy{MinBackoff: 200 * time.Millisecond, MaxBackoff: 15 * time.Second,
+		Restart: supervisor.RestartPolicy{MinBackoff: 200 * time.Millisecond, MaxBackoff: 5 * time.Second,
 			Budget: supervisor.Budget{Failures: 8, HalfLife: 30 * time.Second}},
 		Exit:   classifyPatroniExit,
 		Before: m.beforePatroniStart,

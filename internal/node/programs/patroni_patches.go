@@ -1,7 +1,9 @@
 package programs
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,8 +11,11 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/apt"
+	"pgha/internal/base/remedy"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/patroni"
+	"pgha/supervisor"
 )
 
 // unfitTTL is how long a failed check counts. Its cause may lie outside Patroni's package, as in a half-installed library.
@@ -21,6 +26,7 @@ type patroniCheck struct {
 	mu          sync.Mutex // held during a check, so that an earlier result cannot replace a later one
 	stamp       string
 	wasOutdated bool
+	wasFailing  bool
 	at          time.Time
 }
 
@@ -38,15 +44,24 @@ func (m *Manager) isPatroniOutdated() bool {
 	return len(scanPendingRestarts([]runningProcess{patroniProcess(m.Patroni.Status())})) > 0
 }
 
+// isFailingToImport reports whether Patroni's latest finished start has failed at an import. The check then names the module. Its
+// log has the same line, but the user postgres can write there, so no command for root is taken from it.
+func isFailingToImport(st supervisor.Status, now time.Time) bool {
+	const importTime = 10 * time.Second
+	hasPassedImports := st.PID != 0 && now.Sub(st.StartedAt) > importTime
+	return st.LastExit != nil && st.LastExit.Code == patroni.ImportFailed && !hasPassedImports
+}
+
 // CheckChangedPatroni updates the condition of [Manager.CheckPatroni] if it may have changed. A check costs a CPU second.
 func (m *Manager) CheckChangedPatroni(ctx context.Context) {
 	last := &m.patroniCheck
 	last.mu.Lock()
 	defer last.mu.Unlock()
 	isOutdated := m.isPatroniOutdated()
-	hasChanged := m.patroniStamp() != last.stamp || isOutdated && !last.wasOutdated
+	isFailing := isFailingToImport(m.Patroni.Status(), time.Now())
+	hasChanged := m.patroniStamp() != last.stamp || isOutdated && !last.wasOutdated || isFailing != last.wasFailing
 	hasExpired := m.n.Conditions().Has(api.CodePatroniUnfit) && time.Since(last.at) > unfitTTL
-	last.wasOutdated = isOutdated
+	last.wasOutdated, last.wasFailing = isOutdated, isFailing
 	if hasChanged || hasExpired {
 		last.stamp = "" // a check that cannot finish is repeated
 		_ = m.checkPatroni(ctx)
@@ -76,13 +91,17 @@ func (m *Manager) checkPatroni(ctx context.Context) error {
 	if limited.Err() != nil {
 		return fmt.Errorf("check the installed Patroni: %w", context.Cause(limited))
 	}
+	if cause, command := remedy.Split(err); apt.MakeRunnable(command) != command {
+		err = remedy.With(errors.New(cause), apt.MakeRunnable(command))
+	}
 	m.patroniCheck.stamp, m.patroniCheck.at = stamp, time.Now()
-	const remedy = "before this host or its Patroni restarts, install the previous version of the package patroni or upgrade pgha; " +
+	const advice = "before this host or its Patroni restarts, install the previous version of the package patroni or upgrade pgha; " +
 		"then pgha upgrade postgres --no-download"
-	m.n.RecordCondition(api.Condition{Code: api.CodePatroniUnfit, Remedy: remedy}, err)
+	m.n.RecordCondition(api.Condition{Code: api.CodePatroniUnfit, Remedy: advice}, err)
 	if err != nil {
-		return cluster.Errorf(cluster.CodeConflict, "the Patroni that is installed on %s would not start, so the old one keeps running (%v): %s",
-			m.n.Config.Name, err, remedy)
+		cause, command := remedy.Split(err)
+		return cluster.Errorf(cluster.CodeConflict, "the Patroni that is installed on %s would not start, so the old one keeps running (%s): %s",
+			m.n.Config.Name, cause, cmp.Or(command, advice))
 	}
 	return nil
 }
@@ -93,8 +112,8 @@ func (m *Manager) reportSkippedPatches() {
 	if names := patroni.SkippedPatches(m.n.Paths.PostgresSocket()); len(names) > 0 {
 		err = fmt.Errorf("this version runs without %s, which is safe but may be slower", strings.Join(names, ", "))
 	}
-	const remedy = "upgrade pgha, or install the previous version of the package patroni; pgha logs patroni has the details"
-	m.n.RecordCondition(api.Condition{Code: api.CodePatroniPatches, Remedy: remedy}, err)
+	const advice = "upgrade pgha, or install the previous version of the package patroni; pgha logs patroni has the details"
+	m.n.RecordCondition(api.Condition{Code: api.CodePatroniPatches, Remedy: advice}, err)
 }
 
 // ReportUntestedPatroni adds the installed version of Patroni to a report, if it is untested.

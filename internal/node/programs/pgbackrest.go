@@ -20,7 +20,7 @@ func EnsurePgBackRest(ctx context.Context, p config.Paths, out io.Writer) error 
 	if _, err := os.Stat(pgbackrest.Program); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := apt.InstallPackages(ctx, []apt.Package{{Name: "pgbackrest", Purpose: "makes backups"}}, out); err != nil {
+	if err := apt.Reinstall(ctx, "pgbackrest", out); err != nil {
 		return err
 	}
 	_, err := systemd.Quiesce(ctx, p.Units(), "pgbackrest.service")

@@ -35,7 +35,7 @@ func lookupPoolerUser() (*supervisor.User, error) {
 // an existing service is left alone.
 func installPooler(ctx context.Context, p config.Paths, out io.Writer) error {
 	if _, err := os.Stat(poolerBin); errors.Is(err, fs.ErrNotExist) {
-		if err := apt.InstallPackages(ctx, []apt.Package{{Name: "pgbouncer", Purpose: "keeps clients' connections"}}, out); err != nil {
+		if err := apt.Reinstall(ctx, "pgbouncer", out); err != nil {
 			return err
 		}
 		if _, err := systemd.Quiesce(ctx, p.Units(), "pgbouncer.service"); err != nil {

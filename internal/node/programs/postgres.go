@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
-	"strings"
 	"time"
 
+	"pgha/internal/base/run"
 	"pgha/internal/base/stall"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgprogress"
@@ -38,8 +38,8 @@ func (m *Manager) watchShutdown(ctx context.Context) (stop func()) {
 // runAsPostgres runs a program as PostgreSQL's operating system user.
 func (m *Manager) runAsPostgres(ctx context.Context, path string, args ...string) error {
 	cmd := m.DatabaseCommand(ctx, path, args...)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("run %s: %w: %s", filepath.Base(path), err, strings.TrimSpace(string(out)))
+	if _, err := run.Capture(cmd); err != nil {
+		return fmt.Errorf("run %s: %w", filepath.Base(path), err)
 	}
 	return nil
 }

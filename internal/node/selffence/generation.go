@@ -108,6 +108,7 @@ func (m *Monitor) publish() {
 }
 
 func (m *Monitor) save(f generationFile) error {
+	defer m.n.Paths.UpdateSpare(m.n.Paths.Generation())
 	return fsx.WriteJSON(m.n.Paths.Generation(), f, 0o600)
 }
 

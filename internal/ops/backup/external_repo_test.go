@@ -41,7 +41,7 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	must.Succeed(t, err)
 	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
 	must.Succeed(t, os.Chmod(dir, 0o755))
-	paths := config.Paths{Lib: filepath.Join(dir, "lib"), Run: filepath.Join(dir, "run")}
+	paths := config.Paths{Etc: dir, Lib: filepath.Join(dir, "lib"), Run: filepath.Join(dir, "run")}
 	data, store := filepath.Join(dir, "data"), filepath.Join(dir, "store")
 	for _, d := range []string{paths.Lib, paths.Run} {
 		must.Succeed(t, os.Mkdir(d, 0o755))

@@ -71,7 +71,7 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	members := []cluster.Member{{Name: "n1", Role: cluster.RoleData, Addr: netip.MustParseAddr("127.0.0.1")},
 		{Name: "n2", Role: cluster.RoleData, Addr: netip.MustParseAddr("127.0.0.1")}}
 	newNode := func(name string) *Manager {
-		paths := config.Paths{Lib: filepath.Join(dir, name), Run: filepath.Join(dir, name+"-run")}
+		paths := config.Paths{Etc: filepath.Join(dir, name), Lib: filepath.Join(dir, name), Run: filepath.Join(dir, name+"-run")}
 		must.Succeed(t, os.Mkdir(paths.Lib, 0o755))
 		must.Succeed(t, os.Mkdir(paths.Run, 0o755))
 		for _, d := range []string{filepath.Join(dir, name, "data"), paths.PostgresSocket()} {

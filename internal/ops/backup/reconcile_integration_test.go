@@ -21,7 +21,7 @@ func TestReconcileClearsInstallProblem(t *testing.T) {
 	must.Succeed(t, err)
 	for _, on := range []bool{true, false} {
 		n, b := newNode(nil, -1)
-		n.Paths = config.Paths{Lib: t.TempDir(), Run: t.TempDir()}
+		n.Paths = config.Paths{Etc: t.TempDir(), Lib: t.TempDir(), Run: t.TempDir()}
 		b.repos.User = func() *syscall.Credential { return &syscall.Credential{} }
 		b.settings.Set(settings.Stored{On: on})
 		n.Problem(api.CodeBackupInstall, errors.New("no network"))

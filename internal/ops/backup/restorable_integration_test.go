@@ -45,7 +45,7 @@ func TestRepositoryLifecycle(t *testing.T) {
 		return path
 	}
 	n, b := newNodeWithEtcd(t, config.State{ClusterID: "ID"})
-	n.Paths = config.Paths{Lib: dir + "/lib", Run: dir}
+	n.Paths = config.Paths{Etc: dir, Lib: dir + "/lib", Run: dir}
 	must.Succeed(t, os.Mkdir(n.Paths.Lib, 0o755))
 	data, socket := mkdir(dir+"/data"), mkdir(n.Paths.PostgresSocket())
 	n.Config.Postgres.DataDir, n.Config.Ports.Postgres = data, 5432

@@ -127,7 +127,8 @@ func (s source) connectPlain(ctx context.Context) (*pgx.Conn, error) {
 }
 
 func (s source) dial(ctx context.Context) (*pgx.Conn, error) {
-	c, err := pgx.ParseConfig(s.conninfo() + " client_encoding=UTF8 application_name=pgha_import")
+	// The empty values keep pgx from reading a certificate in ~/.postgresql.
+	c, err := pgx.ParseConfig(s.conninfo() + " client_encoding=UTF8 application_name=pgha_import sslcert='' sslkey=''")
 	if err != nil {
 		return nil, refuse("the URL of the source %s is not usable: %v", s, err)
 	}

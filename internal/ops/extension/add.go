@@ -221,7 +221,8 @@ func (a adder) prepareNodes(ctx context.Context, n *node.Node, r *ops.Run, w wor
 		switch {
 		case apt.IsPrimaryInUse(err):
 			return refuse("%s needs newer PostgreSQL packages than %s has: run pgha upgrade postgres, and repeat the command", w.pkg, m.Name)
-		case err != nil && strings.Contains(err.Error(), "Unable to locate package"):
+		// If the update of apt's lists has failed too, the sources may well have the package.
+		case err != nil && strings.Contains(err.Error(), "Unable to locate package") && !strings.Contains(err.Error(), "apt-get update"):
 			return refuse("apt on %s has no package %s: add a source that has it on each data node, and repeat the command", m.Name, w.pkg)
 		case err != nil:
 			return fmt.Errorf("%s: %w", m.Name, err)

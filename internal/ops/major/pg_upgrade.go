@@ -403,7 +403,7 @@ func (u *Upgrader) link(ctx context.Context, _ node.None) (out LinkResult, err e
 	output, err := u.exec(ctx, p.work, filepath.Join(p.newBin, "pg_upgrade"), u.upgradeArgs(ctx, p, req, false)...)
 	if err != nil {
 		u.n.Log.Error("pg_upgrade failed", "said", output)
-		return out, fmt.Errorf("upgrade the data: %w%s", err, failureLogTail(p.newData))
+		return out, fmt.Errorf("upgrade the data: %w%s", err, findDumpFailure(p.newData))
 	}
 	if err := u.migrateConfig(ctx, p); err != nil {
 		return out, err
@@ -415,11 +415,11 @@ func (u *Upgrader) link(ctx context.Context, _ node.None) (out LinkResult, err e
 	return out, patroni.MarkFinished(p.newData)
 }
 
-// failureLogTail returns the end of the first pg_upgrade dump log that has an error.
-func failureLogTail(newData string) string {
+// findDumpFailure returns the cause from the first pg_upgrade dump log that has an error.
+func findDumpFailure(newData string) string {
 	files, _ := filepath.Glob(filepath.Join(newData, "pg_upgrade_output.d", "*", "log", "pg_upgrade_dump_*.log")) // the pattern is valid
 	for _, file := range files {
-		if text, err := fsx.ReadFile(file); err == nil && strings.Contains(string(text), "error") {
+		if text, err := fsx.ReadFile(file); err == nil && strings.Contains(string(text), "error: ") {
 			return ": " + run.Excerpt(string(text))
 		}
 	}

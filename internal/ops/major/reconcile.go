@@ -155,6 +155,7 @@ func (u *Upgrader) switchVersion(state upgradeState, major int) error {
 	if err := u.mkdir(filepath.Dir(cfg.Postgres.DataDir)); err != nil {
 		return err
 	}
+	defer u.n.Paths.UpdateSpare(u.n.Paths.Config()) // the old one names the old data directory
 	if err := cfg.Save(u.n.Paths.Config()); err != nil {
 		return err
 	}

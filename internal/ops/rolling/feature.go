@@ -11,6 +11,7 @@ import (
 	"pgha/internal/ops"
 	"pgha/internal/ops/integrity"
 	"pgha/internal/pg/datacheck"
+	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 )
 
@@ -47,6 +48,9 @@ func Feature(
 			})
 			SetAsideTask.Register(n, func(ctx context.Context, in SetAsideRequest) (out SetAsideResult, err error) {
 				out.Path, err = local.SetAside(ctx, in.Bytes, in.Primary)
+				if err == nil && out.Path != "" && in.Keep {
+					err = patroni.OldData(out.Path).MarkKept()
+				}
 				return out, err
 			})
 			clearMapTask.Register(n, func(ctx context.Context, in clearMapRequest) (none node.None, err error) {

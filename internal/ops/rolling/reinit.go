@@ -164,7 +164,7 @@ func copyPrimary(ctx context.Context, n *node.Node, op *ops.Run, checked string,
 	default:
 		op.Report("%s: stopping PostgreSQL and moving its data aside", req.Node)
 		op.IfAborted("%s may have stopped; it restarts automatically, with its old data or a new copy: pgha status", req.Node)
-		a, err := SetAsideTask.RunOn(ctx, n, m, SetAsideRequest{Bytes: uint64(r.Bytes), Primary: from.Leader})
+		a, err := SetAsideTask.RunOn(ctx, n, m, newSetAsideRequest(from, n.World().Data[from.Leader], req))
 		if err != nil {
 			return api.ReinitResult{}, err
 		}
@@ -175,7 +175,8 @@ func copyPrimary(ctx context.Context, n *node.Node, op *ops.Run, checked string,
 	}
 	n.Event(api.EventRecovery, req.Node, op.Actor(), "its data is replaced by a copy of %s's (%s)%s",
 		from.Leader, config.FormatBytes(uint64(r.Bytes)), oldDataSuffix(r.Aside))
-	op.IfAborted("%s continues to copy from %s in the background: pgha status; %s", req.Node, from.Leader, describeOldData(r.Aside))
+	op.IfAborted("%s keeps trying in the background to become a replica of %s: pgha status; %s",
+		req.Node, from.Leader, describeOldData(r.Aside))
 	op.NeedsNodes(req.Node)
 	op.SaveResumePoint(r)
 	err = followCopy(ctx, n, op, req.Node, func(ctx context.Context) error {
@@ -198,6 +199,13 @@ func copyPrimary(ctx context.Context, n *node.Node, op *ops.Run, checked string,
 		op.Report("remove the old data when you are sure: rm -r %s on %s", r.Aside, req.Node)
 	}
 	return r, nil
+}
+
+// newSetAsideRequest has the old data marked if there is a reason to keep it, so that no later remedy offers to delete it.
+func newSetAsideRequest(from copySource, primary api.DataState, req api.ReinitRequest) SetAsideRequest {
+	target, _ := from.Member(req.Node)
+	hasDoubt := askToReplace(from.Observation, primary, req).Reason != ""
+	return SetAsideRequest{Bytes: uint64(from.bytes), Primary: from.Leader, Keep: hasDoubt && target.Version == api.Version}
 }
 
 // followCopy runs a wait for the copy on a node. The wait gives way to a failover, and ends if the copy keeps failing.

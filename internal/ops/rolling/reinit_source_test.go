@@ -28,3 +28,21 @@ func TestDiscardNeedsVerifiablePrimary(t *testing.T) {
 		checkRefusal(t, decideVerifiable(o, api.ReinitRequest{Node: "n2", Discard: c.discard}), "")
 	}
 }
+
+func TestReinitMarksDataThatThePrimaryMayLack(t *testing.T) {
+	for name, tc := range map[string]struct {
+		state   api.DataDirState
+		version string
+		want    bool
+	}{
+		"an intact replica":             {api.DataDirPresent, api.Version, false},
+		"a broken one":                  {api.DataDirBroken, api.Version, true},
+		"a version that lacks the mark": {api.DataDirBroken, "0.0.1", false},
+	} {
+		from := copySource{Observation: switchover.Observation{Leader: "n1", Members: healthyMembers()}}
+		from.Members[1].DataDir.State, from.Members[1].Version = tc.state, tc.version
+		if got := newSetAsideRequest(from, api.DataState{}, api.ReinitRequest{Node: "n2"}); got.Keep != tc.want {
+			t.Errorf("%s: got %+v", name, got)
+		}
+	}
+}

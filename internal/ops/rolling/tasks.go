@@ -29,6 +29,8 @@ type UpgradedPackages struct {
 type SetAsideRequest struct {
 	Bytes   uint64 `json:"bytes"`   // free space needed for the copy
 	Primary string `json:"primary"` // in the caller's view
+	// Keep marks the old data as data that the primary may lack. Version 0.6.0 refuses the field.
+	Keep bool `json:"keep,omitzero"`
 }
 
 // DiscardRequest names the primary to copy from.

@@ -16,8 +16,11 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/remedy"
 	"pgha/internal/base/run"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -61,6 +64,9 @@ func Inspect(ctx context.Context, path string) (BinaryInfo, string, error) {
 	if st.Mode().Perm()&0o111 == 0 {
 		return info, "", fmt.Errorf("%s is not executable: chmod +x %s", path, path)
 	}
+	if err := checkMountAllowsExec(path); err != nil {
+		return info, "", err
+	}
 	sum, err := fileSHA256(path)
 	if err != nil {
 		return info, "", err
@@ -73,6 +79,17 @@ func Inspect(ctx context.Context, path string) (BinaryInfo, string, error) {
 		return info, sum, fmt.Errorf("%s is not a pgha binary: its version output is %q", path, firstLine(string(out)))
 	}
 	return info, sum, nil
+}
+
+// checkMountAllowsExec refuses a file on a file system with noexec, as /tmp is after pgha harden --profile strict.
+func checkMountAllowsExec(path string) error {
+	var mount unix.Statfs_t
+	if err := unix.Statfs(path, &mount); err != nil || mount.Flags&unix.ST_NOEXEC == 0 {
+		return nil // running the file reports any other cause
+	}
+	const copied = "/usr/local/lib/pgha-new"
+	return remedy.With(fmt.Errorf("%s cannot run, because its file system is mounted with noexec", path),
+		fmt.Sprintf("install -m 755 %s %s && pgha upgrade --binary %[2]s", remedy.Quote(path), copied))
 }
 
 // checkArchitecture refuses a file that this host's kernel cannot execute.

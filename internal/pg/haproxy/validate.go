@@ -30,7 +30,7 @@ func Validate(ctx context.Context, bin, path string) error {
 		}
 	}
 	if len(alerts) == 0 {
-		alerts = append(alerts, strings.TrimSpace(string(out)))
+		return fmt.Errorf("validate %s: run %s: %w: %s", path, bin, err, run.Excerpt(string(out)))
 	}
-	return fmt.Errorf("validate %s: %s", path, strings.Join(alerts, "; "))
+	return fmt.Errorf("validate %s: %s", path, run.Excerpt(strings.Join(alerts, "\n")))
 }

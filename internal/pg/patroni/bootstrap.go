@@ -96,7 +96,7 @@ func SetAside(dir string) (string, error) { return moveAside(dir, asideSuffix) }
 
 func moveAside(dir, suffix string) (string, error) {
 	dir = filepath.Clean(dir)
-	base := dir + suffix + time.Now().UTC().Format("20060102T150405")
+	base := oldDataPath(dir, suffix, time.Now())
 	for i := 0; ; i++ {
 		to := base
 		if i > 0 {

@@ -108,6 +108,8 @@ type Config struct {
 	DiskBytes   uint64 // size of the file system that WAL is on
 	// DataDiskBytes is the size of the data directory's file system; 0 means DiskBytes.
 	DataDiskBytes uint64
+	// WALSegmentBytes is 0 while the node has no data. Only an adopted database has another size than 16 MB.
+	WALSegmentBytes uint64
 	// Tuning holds the performance defaults for this node; see [TuningFacts.Defaults].
 	Tuning map[string]string
 

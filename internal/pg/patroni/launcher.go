@@ -13,6 +13,7 @@ import (
 
 	"pgha/assets"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/remedy"
 	"pgha/internal/base/run"
 )
 
@@ -47,7 +48,7 @@ func LauncherDigest() [sha256.Size]byte {
 
 // CheckPatches runs cmd, which starts the launcher with --version, and returns an error if the launcher would refuse that Patroni.
 func CheckPatches(cmd *exec.Cmd) error {
-	out, err := run.Capture(cmd)
+	out, err := capture(cmd)
 	if _, reason, refused := strings.Cut(out.Stderr, "refusing to start an unsafe Patroni: "); refused {
 		return errors.New(run.Excerpt(reason))
 	}
@@ -86,13 +87,13 @@ func Hook() []byte { return assets.PatroniHook }
 func Interpreter(patroniBin string) (path string, args []string, err error) {
 	data, err := os.ReadFile(patroniBin)
 	if err != nil {
-		return "", nil, fmt.Errorf("read %s: %w", patroniBin, err)
+		return "", nil, remedy.With(fmt.Errorf("read %s: %w", patroniBin, err), reinstall)
 	}
 	first, _, _ := strings.Cut(string(data), "\n")
 	line, ok := strings.CutPrefix(first, "#!")
 	words := strings.Fields(line)
 	if !ok || len(words) == 0 {
-		return "", nil, errors.New(patroniBin + " is not a script: cannot determine its Python interpreter")
+		return "", nil, remedy.With(errors.New(patroniBin+" is not a script, so its Python interpreter is unknown"), reinstall)
 	}
 	return words[0], words[1:], nil
 }

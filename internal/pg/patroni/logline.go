@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"pgha/internal/base/run"
 )
 
 // logLinePattern matches Patroni's log format: time, level, message.
@@ -83,6 +85,9 @@ func ParseLogLine(record string) (slog.Level, string) {
 	}
 	if disconnectPattern.MatchString(exception) && (msg == traceback || strings.HasPrefix(msg, threadFailed)) {
 		level = slog.LevelDebug
+	}
+	if slices.ContainsFunc(exceptionChainLines, func(l string) bool { return strings.Contains(trace, l) }) {
+		exception = run.Excerpt(trace) // the first exception of a chain has the cause
 	}
 	return level, strings.TrimPrefix(strings.TrimPrefix(strings.TrimSuffix(msg, ":")+": "+exception, strings.TrimSuffix(traceback, ":")),
 		": ")

@@ -97,7 +97,9 @@ func TestParseLogTracebacks(t *testing.T) {
 		"DEBUG /run/pgha/postgres:5442 - no response",
 		"DEBUG Exception happened during processing of request from 10.123.0.12:57052",
 		"DEBUG ssl.SSLEOFError: EOF occurred in violation of protocol (_ssl.c:2393)",
-		"ERROR get_postgresql_status: patroni.exceptions.PostgresConnectionException: 'connection problems'",
+		`ERROR get_postgresql_status: psycopg2.OperationalError: connection to server on socket "/run/pgha/postgres/.s.PGSQL.5442" failed: ` +
+			"No such file or directory Is the server running locally and accepting connections on that socket?; " +
+			"patroni.exceptions.PostgresConnectionException: 'connection problems'",
 		"DEBUG /run/pgha/postgres:5442 - rejecting connections",
 		"ERROR failed to connect: psycopg2.OperationalError: failed: No such file or directory",
 		"DEBUG /run/pgha/postgres:5442 - rejecting connections",

@@ -4,6 +4,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
+
+	"pgha/internal/base/fsx"
 )
 
 // A former data directory has the name of the data directory, one of these suffixes, and a time.
@@ -12,8 +15,17 @@ const (
 	failedSuffix = ".failed-"
 )
 
-// keptMarker is the file with which assets/launcher/pgha_rewind.py marks old data that the primary may lack.
+// keptMarker is the file with which [OldData.MarkKept] and assets/launcher/pgha_rewind.py mark old data that the primary may lack.
 const keptMarker = "pgha_kept"
+
+// AsideName returns the name, without its parent, to which the data directory dir is moved at time t.
+func AsideName(dir string, t time.Time) string {
+	return filepath.Base(oldDataPath(dir, asideSuffix, t))
+}
+
+func oldDataPath(dir, suffix string, t time.Time) string {
+	return filepath.Clean(dir) + suffix + t.UTC().Format("20060102T150405")
+}
 
 // OldData is the path of a former data directory, which Patroni or pgha has moved aside.
 type OldData string
@@ -33,7 +45,12 @@ func ListOldData(dir string) (found []OldData) {
 	return found
 }
 
-// IsMarkedKept reports whether the data was moved aside instead of being rewound, because the primary may lack some of it.
+// MarkKept records that the primary may lack some of the data.
+func (d OldData) MarkKept() error {
+	return fsx.WriteFile(filepath.Join(string(d), keptMarker), nil, 0o600, fsx.KeepOwner, fsx.KeepOwner)
+}
+
+// IsMarkedKept reports whether the primary may lack some of the data.
 func (d OldData) IsMarkedKept() bool {
 	_, err := os.Lstat(filepath.Join(string(d), keptMarker))
 	return err == nil

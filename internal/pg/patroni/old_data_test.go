@@ -16,7 +16,7 @@ func TestOldDataThatMayBeTheOnlyCopy(t *testing.T) {
 	}
 	must.Succeed(t, os.RemoveAll(dir+".aside-broken/base"))
 	must.Succeed(t, os.RemoveAll(dir+".failed-copy/base"))
-	must.Succeed(t, os.WriteFile(dir+".aside-kept/"+keptMarker, nil, 0o600))
+	must.Succeed(t, OldData(dir+".aside-kept").MarkKept())
 
 	var kept, deletable []string
 	for _, old := range ListOldData(dir) {

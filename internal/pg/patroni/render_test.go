@@ -143,6 +143,13 @@ func TestTimersFitWithinTTL(t *testing.T) {
 	}
 }
 
+func TestWALSizesHoldTwoSegments(t *testing.T) {
+	got := Config{DiskBytes: 2 * gib, WALSegmentBytes: 256 * mib}.localSizing()
+	if got["min_wal_size"] != "512MB" || got["max_wal_size"] != "512MB" {
+		t.Errorf("min_wal_size is %v and max_wal_size %v, want 512MB", got["min_wal_size"], got["max_wal_size"])
+	}
+}
+
 func TestSizing(t *testing.T) {
 	for _, tc := range []struct {
 		name         string

@@ -42,14 +42,15 @@ func SharedBuffers(memory uint64) uint64 { return clamp(memory/4, 64*mib, 64*gib
 // localSizing returns the parameters that each node sets for its own size.
 func (c Config) localSizing() map[string]any {
 	mem, cpus := c.memory(), max(1, c.CPUs)
-	maxWAL := clamp(c.disk()/20, 128*mib, 16*gib)
+	leastWAL := 2 * c.WALSegmentBytes // PostgreSQL refuses to start with less
+	maxWAL := max(clamp(c.disk()/20, 128*mib, 16*gib), leastWAL)
 	out := map[string]any{
 		"shared_buffers":       formatMB(SharedBuffers(mem)),
 		"effective_cache_size": formatMB(max(mem*7/10, 128*mib)),
 		// A quarter of memory if every connection sorts at once.
 		"work_mem":             formatMB(clamp(mem/4/uint64(c.maxConnections()), 4*mib, 64*mib)),
 		"maintenance_work_mem": formatMB(clamp(mem/16, 64*mib, 2*gib)),
-		"min_wal_size":         formatMB(clamp(maxWAL/4, 80*mib, gib)),
+		"min_wal_size":         formatMB(max(clamp(maxWAL/4, 80*mib, gib), leastWAL)),
 		"max_wal_size":         formatMB(maxWAL),
 		// Keeps an unreachable standby's slot from filling the disk with WAL.
 		"max_slot_wal_keep_size":          formatMB(max(c.disk()/3, 128*mib)),

@@ -3,15 +3,10 @@ package patroni
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
-
-	"pgha/internal/base/run"
 )
 
 // Version is a Patroni version.
@@ -41,40 +36,15 @@ func ParseVersion(s string) (Version, error) {
 
 // InstalledVersion runs bin to get its version, which also verifies that it works.
 func InstalledVersion(ctx context.Context, bin string) (Version, error) {
-	out, err := run.Output(ctx, bin, "--version")
+	out, err := runPython(ctx, bin, runProgram, bin, "--version")
 	if err != nil {
 		return Version{}, err
 	}
-	v, err := ParseVersion(out)
+	v, err := ParseVersion(out.Stdout)
 	if err != nil {
 		return Version{}, fmt.Errorf("read the output of %s --version: %w", bin, err)
 	}
 	return v, nil
-}
-
-// moduleDirs are the directories that Python searches for Patroni, in order.
-var moduleDirs = []string{"/usr/local/lib/python3*/dist-packages", "/usr/lib/python3/dist-packages"}
-
-// ModuleVersion reads the version of the Patroni module that Python would load. Running Patroni instead would cost a third of a
-// CPU second.
-func ModuleVersion() (Version, error) {
-	for _, dir := range moduleDirs {
-		found, err := filepath.Glob(filepath.Join(dir, "patroni", "version.py"))
-		if err != nil || len(found) == 0 {
-			continue
-		}
-		data, err := os.ReadFile(found[0])
-		if err != nil {
-			return Version{}, fmt.Errorf("read Patroni's version: %w", err)
-		}
-		_, text, _ := strings.Cut(string(data), "__version__ =")
-		v, err := ParseVersion(text)
-		if err != nil {
-			return Version{}, fmt.Errorf("read %s: %w", found[0], err)
-		}
-		return v, nil
-	}
-	return Version{}, errors.New("no Patroni installation found in " + strings.Join(moduleDirs, " or ") + ": apt-get install patroni")
 }
 
 // String returns the version as Patroni prints it.

@@ -1,12 +1,7 @@
 package patroni
 
 import (
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
-
-	"pgha/tests/kit/must"
 )
 
 func TestParseVersion(t *testing.T) {
@@ -53,26 +48,5 @@ func TestCheckCompatible(t *testing.T) {
 		if err := c.v.CheckCompatible(c.major); (err == nil) != c.want {
 			t.Errorf("Patroni %s with PostgreSQL %d: %v", c.v, c.major, err)
 		}
-	}
-}
-
-func writeScript(t *testing.T, body string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "program")
-	must.Succeed(t, os.WriteFile(path, []byte(body), 0o755))
-	return path
-}
-
-func TestInstalledVersion(t *testing.T) {
-	v, err := InstalledVersion(t.Context(), writeScript(t, "#!/bin/sh\necho patroni 4.1.0"))
-	if err != nil || v != (Version{4, 1, 0}) {
-		t.Errorf("got %v, %v", v, err)
-	}
-	if _, err := InstalledVersion(t.Context(), writeScript(t, "#!/bin/sh\necho no module named patroni >&2; exit 1")); err == nil ||
-		!strings.Contains(err.Error(), "no module named patroni") {
-		t.Errorf("error %v does not say why", err)
-	}
-	if _, err := InstalledVersion(t.Context(), "/nonexistent/patroni"); err == nil {
-		t.Error("a missing program has a version")
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+
+	"pgha/internal/base/run"
 )
 
 // Error is a failure of a pgBackRest command.
@@ -87,8 +89,14 @@ const (
 type errorRule struct {
 	code    int            // 0: any
 	pattern *regexp.Regexp // nil: any
-	message string         // $1 is the pattern's first group
+	message string         // $1 is the pattern's first group; see also quotedLine
 }
+
+// quotedLine stands in a message for the line that the pattern has matched. A rule that covers several causes needs it.
+const quotedLine = "{line}"
+
+// unexplained is the message of a rule that keeps later rules from guessing.
+const unexplained = ""
 
 // errorRules are tried in order. Patterns come first, because all archiving failures share one exit status and only the text has
 // the cause. A certificate that cannot be verified is a CryptoError too.
@@ -124,31 +132,33 @@ var errorRules = []errorRule{
 	{0, re(`for greeting key 'version'`), "the data nodes have different versions of pgBackRest, which are incompatible: " +
 		"upgrade both hosts to the same Debian release, and upgrade the package pgbackrest on both"},
 	{0, re(`No space left on device|Disk quota exceeded`),
-		"the repository is full: free up space or shorten the retention"},
+		"a disk is full ({line}): free up space there, or shorten the retention if it holds the repository"},
 	{0, re(`unable to create symlink '([^\n']*/latest)'[^\n]*(not supported|not permitted|not implemented)`),
 		"the file system does not support the symbolic link $1: name an SMB share by its mount point, or mount it with mfsymlinks"},
+	{0, re(`unable to execute '[^\n]*Permission denied`), unexplained}, // a mount option is as likely as the mode
 	{0, deniedActionRE,
 		"the user postgres is not permitted to $1: correct the owner or mode of that path and its directory; " + msgSharedDirectory},
-	{0, re(`Permission denied`), "the user postgres may not write to the directory: make that user its owner"},
-	{0, re(`Read-only file system`), "the directory is read-only: check that it is mounted read-write, and is below /mnt, /srv, " +
-		"/media or /var/backups or listed in sandbox.writable in /etc/pgha/pgha.yml"},
+	{0, re(`Read-only file system`), "a directory is read-only ({line}): check that it is mounted read-write, " +
+		"and is below /mnt, /srv, /media or /var/backups or listed in sandbox.writable in /etc/pgha/pgha.yml"},
 	// These precede the next rule, which would blame the repository for a failed connection to PostgreSQL.
+	{CodeNoPrimary, re(`DbConnectError[^\n]*failed: ([^\n]+)`), "PostgreSQL does not answer ($1): see pgha status"},
 	{CodeNoPrimary, nil, "PostgreSQL does not answer or is not a primary: see pgha status"},
 	{0, re(`server closed the connection unexpectedly|terminating connection (due to (admin|immediate|unexpected)|because of crash)`),
 		"PostgreSQL ended the session, as it does in a failover or a restart: see pgha status, and repeat the command"},
 	{0, re(`unable to get address for|timeout connecting to|timeout after \d+ms waiting for|unable to connect to|HostConnectError|ServiceError`),
-		"the repository does not answer: check the network and the repository's address"},
+		"the repository does not answer ({line}): check the network and the repository's address"},
 	{0, re(`timeout before standby`), "the replica did not replay the WAL up to the backup's start in time: see its lag in pgha status"},
 	{0, re(`backup set .* is not valid`), "there is no such backup: see pgha backup list"},
 	{0, re(`cannot be expired until another full backup`), "the only full backup cannot be deleted: take another one first"},
-	{0, re(`archive\.info.*for read|backup\.info.*for read`),
+	{0, re(`missing file '[^\n]*(archive|backup)\.info' for read`),
 		"the repository is empty at this path: it was not set up, is not mounted, or its files were deleted"},
 	{0, re(`process on '([^'\n]+)' terminated unexpectedly \[0\]`), // the relay to that node ends without an error
 		"pgBackRest lost its connection to $1: see pgha status, and repeat the command"},
-	{CodeLocked, nil, "a backup is already running: wait until it has finished"},
+	{CodeLocked, re(`Resource temporarily unavailable|another pgBackRest process`), "a backup is already running: wait until it has finished"},
+	{codeNotInstalled, re(`error while loading shared libraries|symbol lookup error`), unexplained},
 	{codeNotInstalled, nil, "pgBackRest is not installed: install the package pgbackrest"},
 	{codeCrypto, nil, msgWrongPassphrase},
-	{27, nil, "PostgreSQL does not answer there: see pgha status"},
+	{27, re(`no database found`), "PostgreSQL does not answer there: see pgha status"},
 	{38, nil, "PostgreSQL is running in that directory: stop it before restoring"},
 	{40, nil, "the directory is not empty: choose another one"},
 	{CodeStopped, nil, "pgBackRest was interrupted: repeat the command"},
@@ -164,28 +174,38 @@ const msgWrongPassphrase = "this passphrase does not open the repository: use it
 
 func re(pattern string) *regexp.Regexp { return regexp.MustCompile(`(?s)` + pattern) }
 
-// newError translates a command's exit status and output.
+// newError translates a command's exit status and output. If no rule explains them, the message only quotes pgBackRest.
 func newError(command string, code int, output string) *Error {
 	output = sanitize(output)
 	e := &Error{Command: command, Code: code, Output: output}
+	rule := findErrorRule(code, output)
+	switch {
+	case rule.message == unexplained:
+		e.Message = fmt.Sprintf("pgBackRest %s failed (error %d): %s", command, code, quoteCause(output))
+	// With a wrong passphrase pgBackRest fails earlier, at the info file.
+	case rule.message == msgWrongPassphrase && (command == "archive-get" || command == "restore") && !strings.Contains(output, ".info"):
+		e.Message = "a file in the repository is damaged and cannot be decrypted"
+	case rule.pattern == nil:
+		e.Message = rule.message
+	default:
+		match := rule.pattern.FindStringSubmatchIndex(output)
+		line, _, _ := strings.Cut(output[strings.LastIndexByte(output[:match[0]], '\n')+1:], "\n")
+		expanded := string(rule.pattern.ExpandString(nil, rule.message, output, match))
+		e.Message = strings.Replace(expanded, quotedLine, quoteCause(line), 1)
+	}
+	if rule.pattern == deniedActionRE {
+		e.deniedPath = findDeniedPath(output)
+	}
+	return e
+}
+
+func findErrorRule(code int, output string) errorRule {
 	for _, rule := range errorRules {
 		if (rule.code == 0 || rule.code == code) && (rule.pattern == nil || rule.pattern.MatchString(output)) {
-			e.Message = rule.message
-			if rule.pattern == deniedActionRE {
-				e.deniedPath = findDeniedPath(output)
-			}
-			// With a wrong passphrase pgBackRest fails earlier, at the info file.
-			if rule.message == msgWrongPassphrase && (command == "archive-get" || command == "restore") &&
-				!strings.Contains(output, ".info") {
-				e.Message = "a file in the repository is damaged and cannot be decrypted"
-			} else if rule.pattern != nil {
-				e.Message = string(rule.pattern.ExpandString(nil, rule.message, output, rule.pattern.FindStringSubmatchIndex(output)))
-			}
-			return e
+			return rule
 		}
 	}
-	e.Message = fmt.Sprintf("pgBackRest %s failed (error %d): %s", command, code, firstError(output))
-	return e
+	return errorRule{message: unexplained}
 }
 
 // garbledRE matches the bytes that pgBackRest quotes from a file decrypted with a wrong passphrase.
@@ -225,19 +245,19 @@ func ArchiveGetError(log string) error {
 	return newError("archive-get", code, last[0])
 }
 
-var errorRE = regexp.MustCompile(`ERROR: \[\d+\]: (.*)`)
+var (
+	// queryRE matches the text of a failed query, which has several lines. PostgreSQL's reason follows it.
+	queryRE = regexp.MustCompile(`(unable to \w+ query) '(?s:.*?)': `)
+	// exchangeRE matches the headers and the content of a failed HTTP request, and captures the store's code for the error.
+	exchangeRE = regexp.MustCompile(`(?s)\s*\*\*\* Path/Query \*\*\*(?:.*?<Code>(\w+)</Code>)?.*`)
+	// adviceRE matches pgBackRest's hints and its warning about the retention. They are guesses, or name options that pgha sets.
+	adviceRE = regexp.MustCompile(`(?m)^( *HINT: |.*WARN: option '\S+retention).*\n?`)
+	levelRE  = regexp.MustCompile(`ERROR: \[\d+\]: |WARN: `)
+)
 
-// queryErrorRE matches a failed query. PostgreSQL's reason follows the query's text, which has several lines.
-var queryErrorRE = regexp.MustCompile(`ERROR: \[\d+\]: (.*unable to \w+ query) '(?s:.*?)': (.*)`)
-
-// firstError returns the line that states the cause.
-func firstError(output string) string {
-	if m := queryErrorRE.FindStringSubmatch(output); m != nil {
-		return m[1] + ": " + m[2]
-	}
-	if m := errorRE.FindStringSubmatch(output); m != nil {
-		return m[1]
-	}
-	line, _, _ := strings.Cut(output, "\n")
-	return line
+// quoteCause returns the words of output that state the cause. For an error of one repository, that is a warning or a nested error.
+func quoteCause(output string) string {
+	output = queryRE.ReplaceAllString(output, "$1: ")
+	output = exchangeRE.ReplaceAllString(output, " $1")
+	return levelRE.ReplaceAllString(run.Excerpt(adviceRE.ReplaceAllString(output, "")), "")
 }

@@ -143,7 +143,7 @@ func TestProgressWriter(t *testing.T) {
 		if diff := cmp.Diff([]float64{0.4838, 1}, progress); diff != "" {
 			t.Errorf("progress (-want +got):\n%s", diff)
 		}
-		if diff := cmp.Diff(want, l.String()); diff != "" {
+		if diff := cmp.Diff(want, l.WithEnd()); diff != "" {
 			t.Errorf("words (-want +got):\n%s", diff)
 		}
 	}

@@ -348,6 +348,9 @@ func (r Runner) output(ctx context.Context, timeout time.Duration, command strin
 	return []byte(stdout.String()), err
 }
 
+// errorRE matches an error with its indented lines.
+var errorRE = regexp.MustCompile(`ERROR: \[\d+\]: .*(\n +.*)*`)
+
 // stream runs a command and streams its standard output.
 func (r Runner) stream(ctx context.Context, timeout time.Duration, to io.Writer, command string, args ...string) error {
 	head := &run.Buffer{Max: maxLogBytes}
@@ -447,13 +450,13 @@ func (r Runner) run(ctx context.Context, timeout time.Duration, out io.Writer, l
 	case !errors.As(err, &exit), !exit.Exited(): // not run, or killed
 		return fmt.Errorf("run pgBackRest: %w", err)
 	}
-	return newError(command, exit.ExitCode(), log.String())
+	return newError(command, exit.ExitCode(), log.WithEnd())
 }
 
 // logBuffer collects pgBackRest's log messages.
 type logBuffer interface {
 	io.Writer
-	fmt.Stringer
+	WithEnd() string
 }
 
 // fileCopiedRE matches the log line for a file that was backed up or restored.
@@ -496,4 +499,5 @@ func (w *progressWriter) handleLine(line string) {
 	}
 }
 
-func (w *progressWriter) String() string { return w.log.String() + string(w.partial) }
+// WithEnd returns the retained lines.
+func (w *progressWriter) WithEnd() string { return w.log.WithEnd() + string(w.partial) }

@@ -20,7 +20,7 @@ type Tools struct {
 	Dir string
 }
 
-// Run runs a program from BinDir. It returns the output on failure too; the error quotes the first and last lines.
+// Run runs a program from BinDir. It returns the output on failure too; the error quotes the cause.
 func (t Tools) Run(ctx context.Context, program string, args ...string) (run.Result, error) {
 	cmd := t.Command(ctx, filepath.Join(t.BinDir, program), args...)
 	cmd.Dir = cmp.Or(t.Dir, cmd.Dir)

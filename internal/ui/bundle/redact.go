@@ -93,7 +93,7 @@ func loadSecrets(p config.Paths) (map[string]string, error) {
 	}
 	key, err := cluster.LoadSealingKey(p.SealingKey())
 	if err != nil {
-		return nil, fmt.Errorf("load sealing key: %w", err)
+		return nil, err
 	}
 	if text, err := os.ReadFile(p.SealingKey()); err == nil {
 		out[strings.TrimSpace(string(text))] = ""

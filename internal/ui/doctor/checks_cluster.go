@@ -8,10 +8,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/diskcheck"
 	"pgha/internal/base/netpath"
 	"pgha/internal/model/cluster"
-	"pgha/internal/model/config"
 	"pgha/internal/pg/haproxy"
 )
 
@@ -39,8 +37,7 @@ var clusterChecks = []Check{
 	{
 		ID: checkDaemon, Group: "cluster", Subject: "the daemon on this host",
 		Impact: "Without the daemon a primary is fenced within seconds, and the node cannot vote or be promoted.",
-		Remedy: "Fix the cause shown, then start the unit: systemctl start pgha. PostgreSQL may still be running; " +
-			"starting pgha does not restart it.",
+		Remedy: "Run the command that the finding shows. PostgreSQL may still be running; starting pgha does not restart it.",
 		cluster: func(o *Observation) verdict {
 			return decideDaemon(o.Down)
 		},
@@ -182,35 +179,6 @@ var clusterChecks = []Check{
 	},
 }
 
-// decideDaemon reports why the daemon is down and how to start it.
-func decideDaemon(d *DaemonFailure) verdict {
-	switch {
-	case d == nil:
-		return verdict{}
-	case d.Removed != "":
-		return critical(d.Removed, config.RemovalRemedy)
-	case d.Disks != "":
-		return critical("pgha does not answer on this host, which has a failed disk: "+d.Disks, diskcheck.Remedy)
-	case d.Hangs:
-		return critical("pgha is running on this host but does not answer; only this host was checked",
-			"check pgha logs; systemd restarts the daemon automatically if it hangs")
-	case d.Config != "":
-		return critical("pgha is not running on this host and cannot start: "+d.Config,
-			"fix the configuration or the named files, then: systemctl start pgha")
-	case d.Taken != "":
-		return critical("pgha is not running on this host and cannot start: "+d.Taken,
-			"stop the process that uses the port, then: systemctl start pgha")
-	}
-	text, remedy := "pgha is not running on this host ("+d.Cause+")", "systemctl start pgha"
-	if d.LastError != "" {
-		text += "; its last error: " + d.LastError
-	}
-	if d.Foreground {
-		remedy = "start the daemon the same way as before: pgha run"
-	}
-	return critical(text, remedy)
-}
-
 func decideMembers(o *Observation) verdict {
 	var vs []verdict
 	for _, m := range o.Members {
@@ -240,9 +208,9 @@ func decideMembers(o *Observation) verdict {
 			vs = append(vs, critical("pgha on "+m.Name+" accepts connections, but does not answer", "on "+m.Name+": pgha doctor"))
 		case hostUp:
 			vs = append(vs,
-				critical("pgha on "+m.Name+" does not answer, but its host is up", "on "+m.Name+": systemctl start pgha, then pgha doctor"))
+				critical("pgha on "+m.Name+" does not answer, but its host is up", "on "+m.Name+": pgha status"))
 		case !tried:
-			vs = append(vs, critical(m.Name+" does not answer", "check that the host is up, and run there: systemctl start pgha"))
+			vs = append(vs, critical(m.Name+" does not answer", "check that the host is up, and run there: pgha status"))
 		default:
 			vs = append(vs, critical(m.Name+" is unreachable: its host or network is down", o.nextStep()))
 		}

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -37,7 +38,8 @@ func decidePath(o *Observation, from, to string) verdict {
 	}
 	found := fmt.Sprintf("%s cannot reach %s: %s", from, to, strings.Join(services, ", "))
 	if faults := o.Nodes[from].Pgha.Report.ActiveConditions().With(api.CodeSourceAddress); len(faults) > 0 {
-		return critical(found+": "+faults[0].Message, "on "+from+", correct the source address: pgha help source-addresses")
+		repair := cmp.Or(faults[0].Command, "correct the source address: pgha help source-addresses")
+		return critical(found+": "+faults[0].Message, "on "+from+", "+repair)
 	}
 	target := o.Nodes[to]
 	if target != nil && slices.ContainsFunc(failed, func(r Probe) bool { return slices.Contains(target.Dropping, r.What) }) {

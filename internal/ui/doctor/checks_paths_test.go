@@ -34,7 +34,7 @@ func (o *Observation) breakPath(from, to string, state netpath.State, services .
 }
 
 func TestFaultsOfPathsAreToldApart(t *testing.T) {
-	diagnoses := regexp.MustCompile(`let TCP [0-9, ]+ through|MTU|source address|way back|accepts connections|systemctl start|pgha upgrade`)
+	diagnoses := regexp.MustCompile(`let TCP [0-9, ]+ through|MTU|source address|way back|accepts connections|on n2: pgha status|pgha upgrade`)
 	all := []string{serviceAPI, serviceEtcd, servicePatroni, servicePostgres}
 	for name, tc := range map[string]struct {
 		change func(*Observation)
@@ -76,7 +76,7 @@ func TestFaultsOfPathsAreToldApart(t *testing.T) {
 			o.makeUnreachable("n2", true)
 			o.breakPath("n1", "n2", netpath.Open)
 		}, "accepts connections"},
-		"stopped daemon": {func(o *Observation) { o.makeUnreachable("n2", true) }, "systemctl start"},
+		"stopped daemon": {func(o *Observation) { o.makeUnreachable("n2", true) }, "on n2: pgha status"},
 	} {
 		o := healthyCluster()
 		tc.change(o)

@@ -169,12 +169,13 @@ var postgresChecks = []Check{
 		node:   decidePasswords,
 	},
 	{
-		ID: "roles", Group: "PostgreSQL", Subject: "the roles that replication and pg_rewind log in as",
+		ID: "roles", Group: "PostgreSQL", Subject: "the roles that pgha, replication and pg_rewind log in as",
 		needs: []string{srcPgha}, dataOnly: true,
 		Impact: "With missing privileges, a replica cannot stream or rejoin after a failover; " +
 			"extra privileges make a stolen certificate more dangerous.",
-		Remedy: "pgha repairs these roles automatically. If the finding persists, pgha logs shows why.",
-		node:   func(o *Observation, f *Facts) verdict { return fromReport(api.CodeDatabaseRoles)(o, f).onNode() },
+		Remedy: "pgha repairs its roles automatically while it has a superuser's session. Otherwise run pgha doctor --fix on the primary, " +
+			"which stops PostgreSQL for a few seconds.",
+		node: func(o *Observation, f *Facts) verdict { return fromReport(api.CodeDatabaseRoles)(o, f).onNode() },
 	},
 	{
 		ID: "settings", Group: "PostgreSQL", Subject: "that every node has applied the settings", needs: []string{srcSettings},

@@ -11,7 +11,6 @@ import (
 	"pgha/internal/base/apt"
 	"pgha/internal/model/config"
 	"pgha/supervisor/confine"
-	"pgha/systemd"
 )
 
 // maxSnapshotAge is the age at which the daily snapshot of the cluster state is overdue.
@@ -21,14 +20,8 @@ var systemChecks = []Check{
 	{
 		ID: "programs", Group: "system", Subject: "the programs that a node needs", needs: []string{srcPrograms}, dataOnly: true,
 		Impact: "Without these packages the node fails at its next restart.",
-		Remedy: "Install the missing packages with apt install; pgha upgrade postgres brings all nodes to the same version.",
-		node: func(_ *Observation, f *Facts) verdict {
-			if len(f.Programs.Missing) == 0 {
-				return verdict{}
-			}
-			return critical("packages are missing: "+api.AndList(f.Programs.Missing),
-				"apt install "+strings.Join(f.Programs.Missing, " ")).onNode()
-		},
+		Remedy: "Install the packages again with the finding's command; pgha upgrade postgres brings all nodes to the same version.",
+		node:   func(_ *Observation, f *Facts) verdict { return decidePrograms(f.Programs) },
 	},
 	{
 		ID: "kept-packages", Group: "system", Subject: "that apt keeps the packages that the node runs on",
@@ -134,14 +127,15 @@ var systemChecks = []Check{
 	{
 		ID: "remove-ipc", Group: "system", Subject: "that logind does not remove PostgreSQL's shared memory",
 		needs: []string{srcUnit}, dataOnly: true,
-		Impact: "postgres is not a system user here: at its last logout, logind removes its shared memory, and parallel queries fail.",
-		Remedy: "Put RemoveIPC=no below [Login] into /etc/systemd/logind.conf, then systemctl restart systemd-logind.",
+		Impact: "postgres is not a system user here: at its last logout, logind removes its shared memory, and all new sessions fail " +
+			"until PostgreSQL restarts.",
+		Remedy: "Restart the daemon, which sets RemoveIPC=no in /etc/systemd/logind.conf.d/zz-pgha.conf: systemctl restart pgha. " +
+			"If sessions already fail, run pgha restart too.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if !f.Unit.RemovesIPC {
 				return verdict{}
 			}
-			return warn("logind removes PostgreSQL's shared memory when the user postgres logs out",
-				"set RemoveIPC=no in /etc/systemd/logind.conf, then systemctl restart systemd-logind").onNode()
+			return warn("logind's RemoveIPC will make all new sessions fail when the user postgres logs out", "systemctl restart pgha").onNode()
 		},
 	},
 	{
@@ -285,36 +279,6 @@ func decideApt(a Apt) verdict {
 		return note("updates are available that unattended-upgrades leaves to pgha: "+api.AndList(a.Pending), "pgha upgrade postgres")
 	}
 	return verdict{}
-}
-
-// restartThreshold is the number of automatic restarts that causes a warning.
-const restartThreshold = 3
-
-func decideUnit(u Unit) verdict {
-	switch {
-	case u.None:
-		return verdict{} // not managed by systemd
-	case u.State.Lost != "":
-		return critical(fmt.Sprintf("pgha cannot start again: its unit runs %s, which %s", u.State.Program, u.State.Lost),
-			executableRemedy(u.State)).onNode()
-	case u.State.LoadState == "not-found":
-		return warn("there is no unit: pgha does not start at boot",
-			"restore pgha.service (pgha upgrade writes it), or start pgha run by other means").onNode()
-	case u.State.UnitFileState != "enabled":
-		return warn("pgha does not start at boot: its unit is "+u.State.UnitFileState, "systemctl enable pgha").onNode()
-	case u.State.Restarts >= restartThreshold:
-		return warn(fmt.Sprintf("systemd had to restart pgha %d times since it was started by hand", u.State.Restarts),
-			"journalctl -u pgha").onNode()
-	}
-	return verdict{}
-}
-
-// executableRemedy returns the advice for a unit whose executable cannot be started.
-func executableRemedy(s systemd.UnitState) string {
-	if systemd.Passing(s.Program) || systemd.Hidden(s.Program) {
-		return "copy pgha to /usr/local/bin, set that path in ExecStart= of " + systemd.UnitPath + ", then systemctl daemon-reload"
-	}
-	return "restore the binary at that path"
 }
 
 func decideConfinement(_ *Observation, f *Facts) verdict {

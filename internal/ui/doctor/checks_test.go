@@ -67,32 +67,20 @@ func setHeartbeatGap(f *Facts, d time.Duration) {
 }
 
 var clusterCases = []checkCase{
-	{checkDaemon, "stopped", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Cause: "its unit was stopped"} },
+	{checkDaemon, "stopped", func(o *Observation, _, _ *Facts) { o.Down = decideDaemonFailure(stoppedUnit()) },
 		Critical, "its unit was stopped", "systemctl start pgha"},
-	{checkDaemon, "configuration", func(o *Observation, _, _ *Facts) {
-		o.Down = &DaemonFailure{Config: "pgha.yml:3: no such key", LastError: "x"}
-	}, Critical, "pgha.yml:3", "configuration"},
-	{checkDaemon, "port", func(o *Observation, _, _ *Facts) {
-		o.Down = &DaemonFailure{Taken: "port 2380 is taken by etcd (pid 7)"}
-	}, Critical, "2380", "stop the process that uses the port"},
-	{checkDaemon, "last error", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Cause: "failed", LastError: "disk full"} },
-		Critical, "disk full", "systemctl start pgha"},
-	{checkDaemon, "no systemd", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Cause: "ended", Foreground: true} },
-		Critical, "ended", "pgha run"},
-	{checkDaemon, "hangs", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Hangs: true} },
+	{checkDaemon, "hangs", func(o *Observation, _, _ *Facts) { o.Down = decideDaemonFailure(downFacts{hangs: true}) },
 		Critical, "does not answer", "pgha logs"},
-	{checkDaemon, "removed", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Removed: "this node was removed"} },
-		Critical, "removed", "pgha reset"},
 	{checkMembers, "host down", func(o *Observation, _, _ *Facts) { o.makeUnreachable("n2", false) },
 		Critical, "n2 is unreachable", "start the host n2"},
 	{checkMembers, "pgha down", func(o *Observation, _, _ *Facts) { o.makeUnreachable("n2", true) }, Critical,
-		"pgha on n2 does not answer, but its host is up", "on n2: systemctl start pgha"},
+		"pgha on n2 does not answer, but its host is up", "on n2: pgha status"},
 	{checkMembers, "pgha down on a witness, which has no other ports", func(o *Observation, n1, _ *Facts) {
 		o.makeUnreachable("w", false)
 		for i := range n1.Reached {
 			n1.Reached[i].Refused = n1.Reached[i].Member == "w"
 		}
-	}, Critical, "pgha on w does not answer, but its host is up", "on w: systemctl start pgha"},
+	}, Critical, "pgha on w does not answer, but its host is up", "on w: pgha status"},
 	{checkMembers, "nobody could try", func(o *Observation, _, _ *Facts) {
 		o.makeUnreachable("n2", false)
 		for _, f := range o.Nodes {
@@ -413,8 +401,9 @@ var hostCases = []checkCase{
 
 var systemCases = []checkCase{
 	{"programs", "missing", func(_ *Observation, n1, _ *Facts) { n1.Programs.Missing = []string{"haproxy"} },
-		Critical, "haproxy", "apt install haproxy"},
-	{"remove-ipc", "a person", func(_ *Observation, n1, _ *Facts) { n1.Unit.RemovesIPC = true }, Warning, "shared memory", "RemoveIPC=no"},
+		Critical, "haproxy", "--reinstall --no-install-recommends -y haproxy"},
+	{"remove-ipc", "a person", func(_ *Observation, n1, _ *Facts) { n1.Unit.RemovesIPC = true },
+		Warning, "new sessions", "systemctl restart pgha"},
 	{"kept-packages", "dependencies", func(_ *Observation, n1, _ *Facts) { n1.Programs.Unwanted = []string{"postgresql-15"} },
 		Warning, "postgresql-15", "apt-mark manual postgresql-15"},
 	{"versions", "pgBackRest", func(_ *Observation, n1, n2 *Facts) {
@@ -461,15 +450,17 @@ var systemCases = []checkCase{
 		Warning, "needrestart", "systemctl restart pgha"},
 	{"unit", "disabled", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.UnitFileState = "disabled" },
 		Warning, "does not start at boot", "systemctl enable pgha"},
-	{"unit", "missing", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.LoadState = "not-found" },
-		Warning, "there is no unit", "pgha.service"},
+	{"unit", "missing", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.Damage = []string{"/etc/x.service does not exist"} },
+		Warning, "/etc/x.service does not exist", "pgha doctor --fix"},
+	{"unit", "firewall drop-in", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.FirewallDropIn = "/etc/x.conf" },
+		Warning, "/etc/x.conf", "pgha doctor --fix"},
 	{"unit", "restarted", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.Restarts = 5 }, Warning, "5 times", "journalctl -u pgha"},
 	{"unit", "no program", func(_ *Observation, n1, _ *Facts) {
 		n1.Unit.State.Program, n1.Unit.State.Lost = "/opt/pgha", "is not there"
-	}, Critical, "its unit runs /opt/pgha, which is not there", "restore the binary"},
+	}, Critical, "its unit runs /opt/pgha, which is not there", "pgha doctor --fix"},
 	{"unit", "a program in /tmp", func(_ *Observation, n1, _ *Facts) {
 		n1.Unit.State.Program, n1.Unit.State.Lost = "/tmp/pgha", "the unit cannot see"
-	}, Critical, "which the unit cannot see", "copy pgha to /usr/local/bin"},
+	}, Critical, "which the unit cannot see", "pgha doctor --fix"},
 	{"unit", "no systemd", func(_ *Observation, n1, _ *Facts) { n1.Unit = Unit{None: true} }, OK, "", ""},
 	{"unit-changes", "drop-in", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.DropIns = []string{"/etc/x.conf"} },
 		Note, "/etc/x.conf", "systemctl cat"},

@@ -3,11 +3,10 @@ package doctor
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -64,16 +63,13 @@ func readUnit(ctx context.Context, s *localNode) (applyFunc, error) {
 	if _, err := os.Stat("/usr/sbin/needrestart"); err == nil {
 		u.Needrestart = !systemd.NeedrestartKept()
 	}
-	if uid, _, _, err := host.LookupUser("postgres"); err == nil && uid >= minRegularUID {
+	if host.IsRegularUser("postgres") {
 		out, err := run.Output(ctx, "busctl", "get-property", "org.freedesktop.login1",
 			"/org/freedesktop/login1", "org.freedesktop.login1.Manager", "RemoveIPC")
 		u.RemovesIPC = err == nil && strings.TrimSpace(out) == "b true" // false without logind
 	}
 	return func(f *Facts) { f.Unit = u }, nil
 }
-
-// minRegularUID is the lowest UID of a regular user. logind's RemoveIPC does not affect system users.
-const minRegularUID = 1000
 
 // The display name and the package name of pgBackRest.
 const backupComponent, pgBackRest = "pgBackRest", "pgbackrest"
@@ -89,33 +85,22 @@ func (n *localNode) packages() map[string]string {
 }
 
 func readPrograms(ctx context.Context, s *localNode) (applyFunc, error) {
-	if s.cfgErr != nil {
-		return nil, errors.New("pgha.yml, which has the paths of the binaries, cannot be read")
-	}
-	known, err := queryInstalledPackages(ctx, s)
+	applyFiles, err := readProgramFiles(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	p := Programs{Versions: map[string]string{}, NoOldZones: apt.NeedsLegacyZones()}
 	names := s.packages()
-	for component, path := range map[string]string{
-		api.PartPostgres: filepath.Join(s.cfg.Postgres.BinDir, "postgres"),
-		api.PartPatroni:  "/usr/bin/patroni", api.PartHAProxy: "/usr/sbin/haproxy",
-	} {
-		p.Versions[component] = known[names[component]].version
-		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-			p.Missing = append(p.Missing, cmp.Or(names[component], component))
-		}
+	known, err := queryPackages(ctx, slices.Collect(maps.Values(names)))
+	if err != nil {
+		return nil, err
 	}
-	if known["patroni"].version != "" { // a Patroni from elsewhere has its own dependencies
-		for _, name := range patroniDependencies {
-			if known[name].version == "" {
-				p.Missing = append(p.Missing, name)
-			}
-		}
+	var files Facts
+	applyFiles(&files)
+	p := files.Programs
+	p.Versions, p.NoOldZones = map[string]string{}, apt.NeedsLegacyZones()
+	for component, name := range names {
+		p.Versions[component] = known[name].version // pgBackRest may be absent while backups are off
 	}
-	p.Versions[backupComponent] = known[pgBackRest].version // may be absent while backups are off
-	slices.Sort(p.Missing)
 	if systemd.Available() { // otherwise a container, where apt autoremove is not run
 		major, _ := strconv.Atoi(strings.TrimPrefix(names[api.PartPostgres], "postgresql-")) // 0 if not from a package
 		p.Unwanted, err = apt.AutoInstalled(major)
@@ -130,22 +115,14 @@ func readPrograms(ctx context.Context, s *localNode) (applyFunc, error) {
 	return func(f *Facts) { f.Programs = p }, nil
 }
 
-// patroniDependencies are required, but Debian's Patroni does not depend on them, so apt autoremove may remove them.
-var patroniDependencies = []string{"python3-etcd", "python3-idna"}
-
 type installedPackage struct {
 	version string
 	held    bool
 }
 
-// queryInstalledPackages queries dpkg for the node's packages. Unknown packages are omitted, because a program may have been
-// installed without dpkg.
-func queryInstalledPackages(ctx context.Context, s *localNode) (map[string]installedPackage, error) {
-	args := []string{"-W", "-f", "${Package} ${db:Status-Abbrev} ${Version}\n"}
-	args = append(args, patroniDependencies...)
-	for _, name := range s.packages() {
-		args = append(args, name)
-	}
+// queryPackages queries dpkg. Unknown packages are omitted, because a program may have been installed without dpkg.
+func queryPackages(ctx context.Context, names []string) (map[string]installedPackage, error) {
+	args := append([]string{"-W", "-f", "${Package} ${db:Status-Abbrev} ${Version}\n"}, names...)
 	out, err := run.Output(ctx, "dpkg-query", args...)
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) && !errors.Is(err, exec.ErrNotFound) {
@@ -172,7 +149,7 @@ func readApt(ctx context.Context, s *localNode) (applyFunc, error) {
 	if err != nil {
 		return nil, fmt.Errorf("ask apt for its configuration: %w", err)
 	}
-	known, err := queryInstalledPackages(ctx, s)
+	known, err := queryPackages(ctx, slices.Collect(maps.Values(s.packages())))
 	if err != nil {
 		return nil, err
 	}

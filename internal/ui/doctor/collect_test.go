@@ -122,7 +122,7 @@ func TestRunLocalWithoutDaemon(t *testing.T) {
 	dir := t.TempDir()
 	p := config.Paths{Etc: dir, Lib: dir, Run: dir, Log: dir}
 	checkStart := func(p config.Paths) error {
-		_, err := config.Load(p.Config())
+		_, _, err := config.LoadNode(p)
 		return err
 	}
 	if _, err := RunLocal(t.Context(), p, checkStart); !errors.Is(err, config.ErrNoNode) {

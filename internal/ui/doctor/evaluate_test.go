@@ -73,7 +73,7 @@ func TestRootCauseHidesConsequences(t *testing.T) {
 			o.Nodes["n1"].Postgres.Slots = []Slot{{Name: "n2", Retained: 2 * gib}}
 		}, []string{checkMembers}},
 		"this host's daemon is down": {func(o *Observation) {
-			o.Down = &DaemonFailure{Cause: "stopped"}
+			o.Down = &DaemonFailure{Message: "stopped", Command: startCommand}
 			delete(o.Nodes, "n2")
 			delete(o.Nodes, "w")
 			for _, s := range []string{srcPgha, srcFirewall, srcSettings} {

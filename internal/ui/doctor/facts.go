@@ -160,7 +160,9 @@ type Unit struct {
 
 // Programs describes the installed packages.
 type Programs struct {
-	Missing  []string          `json:"missing,omitempty"`
+	Missing  []string          `json:"missing,omitempty"`  // or damaged
+	Faults   []string          `json:"faults,omitempty"`   // what is wrong with each of them
+	Held     bool              `json:"held,omitempty"`     // one of them is on hold
 	Unwanted []string          `json:"unwanted,omitempty"` // apt autoremove may remove these
 	Versions map[string]string `json:"versions,omitempty"`
 	// Former is the Debian release that PostgreSQL came from, if the host runs a later release without updates for it.
@@ -258,19 +260,6 @@ type ProxyServer struct {
 	Name    string `json:"name"`
 	Up      bool   `json:"up"`
 	Why     string `json:"why,omitempty"`
-}
-
-// DaemonFailure describes why the local daemon does not answer.
-type DaemonFailure struct {
-	Hangs     bool   `json:"hangs"`             // accepts connections but times out
-	Removed   string `json:"removed,omitempty"` // message about the node's removal
-	Config    string `json:"config,omitempty"`  // the faults of its files
-	Taken     string `json:"taken,omitempty"`   // processes that occupy the daemon's ports
-	Disks     string `json:"disks,omitempty"`   // file systems that have failed
-	LastError string `json:"last_error,omitempty"`
-	Cause     string `json:"cause"`
-	// Foreground is true if the host has no systemd to start the daemon.
-	Foreground bool `json:"foreground,omitempty"`
 }
 
 // Observation is the complete input of the checks.

@@ -7,11 +7,11 @@ import (
 
 // safeCommands lists, by check, the commands that pgha doctor --fix may run. None can lose data, terminate a session or lock a user out.
 var safeCommands = map[string][]string{
-	checkDaemon:         {"systemctl start pgha"},
 	"unit":              {"systemctl enable pgha"},
 	"unit-changes":      {"systemctl daemon-reload"},
 	"config-file":       {"systemctl restart pgha"},
 	"needrestart":       {"systemctl restart pgha"},
+	"remove-ipc":        {"systemctl restart pgha"},
 	"certificates":      {"pgha cert renew "},
 	"certificate-names": {"pgha cert renew "},
 	"ca":                {"pgha cert renew "},

@@ -1,20 +1,14 @@
 package doctor
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/diskcheck"
-	"pgha/internal/base/host"
 	"pgha/internal/model/config"
-	"pgha/systemd"
 )
 
 // runTimeout limits the whole run. The nodes' own timeouts are shorter.
@@ -66,61 +60,20 @@ func RunLocal(ctx context.Context, p config.Paths, checkStart func(config.Paths)
 		return r, err
 	}
 	start := time.Now()
-	failedDisks := config.DescribeFailedDisks(ctx, p)
-	s, err := loadLocalNode(p, nil)
-	if err != nil && failedDisks != "" {
-		return Report{}, fmt.Errorf("%w; this host has a failed disk: %s: %s", err, failedDisks, diskcheck.Remedy)
-	}
+	down, err := DiagnoseDaemon(ctx, p, checkStart, hangs)
 	if err != nil {
 		return Report{}, err
 	}
-	o := &Observation{At: start, LocalNode: s.state.Node, Cluster: s.state.ClusterName, Members: s.members,
-		Nodes: map[string]*Facts{}, NodeErrors: map[string]string{}}
-	o.Down = s.diagnoseDaemon(ctx, hangs)
-	o.Down.Disks = failedDisks
-	if !hangs && failedDisks == "" {
-		if err := checkStart(p); err != nil {
-			o.Down.Config = err.Error()
-		}
+	s, err := loadLocalNode(p, nil)
+	if err != nil { // the other checks need the node's state
+		return Report{}, down.Err()
 	}
+	o := &Observation{At: start, LocalNode: s.state.Node, Cluster: s.state.ClusterName, Members: s.members, Down: down,
+		Nodes: map[string]*Facts{}, NodeErrors: map[string]string{}}
 	if len(names) == 0 || slices.Contains(names, s.state.Node) {
 		o.Nodes[s.state.Node] = collectSources(ctx, s, sources)
 	}
 	r = Evaluate(o)
 	r.Took = time.Since(start)
 	return r, nil
-}
-
-// diagnoseDaemon finds out why the daemon does not answer.
-func (n *localNode) diagnoseDaemon(ctx context.Context, hangs bool) *DaemonFailure {
-	d := &DaemonFailure{Hangs: hangs, Cause: "the daemon was not started, or has exited"}
-	if r := n.state.Removed; r != nil {
-		d.Removed = r.Text(n.state.ClusterName)
-	}
-	var taken []string
-	for _, port := range n.cfg.Ports.Of("pgha") {
-		proc, pid, found, _ := host.PortOwner(port) // an error finds no owner
-		if found && !hangs {
-			taken = append(taken, fmt.Sprintf("port %d is taken by %s (pid %d)", port, proc, pid))
-		}
-	}
-	d.Taken = strings.Join(taken, ", ")
-	stopped := false
-	d.Foreground = !systemd.Available()
-	if !d.Foreground {
-		st, err := systemd.State(ctx)
-		if err != nil {
-			d.Cause = err.Error()
-		} else {
-			stopped = st.ActiveState == "inactive" && cmp.Or(st.Result, "success") == "success"
-			d.Cause = fmt.Sprintf("its unit is %s, %s", st.ActiveState, st.SubState)
-			if stopped {
-				d.Cause = "its unit was stopped"
-			}
-		}
-	}
-	if !stopped { // after a clean stop, the last error may be stale
-		d.LastError = n.paths.LogFiles().LastError(n.state.CreatedAt)
-	}
-	return d
 }

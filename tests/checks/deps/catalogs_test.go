@@ -9,6 +9,7 @@ import (
 
 // catalogWriters are the files that may write a system catalog, each with the reason why DDL cannot do its job.
 var catalogWriters = map[string]string{
+	"internal/daemon/databases/lockout.go":      "ALTER ROLE cannot rename the role of the only session that is left",
 	"internal/ops/restore/external/gaps.go":     "a restore must also disable the subscriptions of databases that allow no connections",
 	"internal/ops/restore/external/staging.go":  "a staging copy must be cut off from production even without a wrapper's library",
 	"internal/pg/collation/versions.go":         "no DDL sets a collation's former version after pg_upgrade",

@@ -39,7 +39,8 @@ var layers = []layer{
 		dirs:   []string{"internal/gate", "internal/pg", "internal/host", "embedded", "supervisor", "systemd"},
 		shared: []string{"internal/gate", "supervisor/confine", "internal/host/firewall", "internal/pg/truncated"},
 	},
-	{dirs: []string{"internal/base", "assets", "docs"}, shared: []string{"*"}},
+	{dirs: []string{"internal/base"}, shared: []string{"*"}},
+	{dirs: []string{"assets", "docs"}},
 }
 
 // parts lists the subpackages of the packages that are divided by job, lowest first. A part imports only earlier parts. Within its

@@ -41,8 +41,10 @@ var guards = map[string]guard{
 	"route GET /v1/replay":                  {"assets/launcher/pgha_replay.py", "NOT_FOUND"},
 	"task find-database-copies":             {"integrity.continueOn", "isOlderVersion"},
 	"task find-unreadable-files":            {"rolling.decideVerifiable", "Version"},
+	"task notify-exchange .*.open.command":  {"notify.exchange", "RequireOneVersion"},
 	"task notify-exchange .*.open.involved": {"notify.exchange", "RequireOneVersion"},
 	"task notify-exchange .*.open.reason":   {"notify.exchange", "RequireOneVersion"},
+	"task set-data-aside .keep":             {"rolling.newSetAsideRequest", "Version"},
 	"task list-timelines":                   {"integrity.findFork", "isOlderVersion"},
 }
 

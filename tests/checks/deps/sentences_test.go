@@ -25,12 +25,13 @@ var foreignReaders = []string{
 	"internal/node/programs/settings_trial.go", "internal/ops/dbimport/lockout.go", "internal/ops/dbimport/remedies.go",
 	"internal/ops/restore/engine/candidates.go", "internal/ops/restore/engine/replay.go", "internal/ops/rolling/rejoin.go",
 	"internal/pg/maintain/sequences.go", "internal/pg/postgres/stuck_replica.go", "internal/pg/truncated/index.go",
+	"internal/node/advice/data_fault.go",
 	// Patroni, PgBouncer and HAProxy
 	"internal/daemon/databases/restart.go", "internal/daemon/databases/probe.go", "internal/host/logs/query.go",
 	// etcd
 	"embedded/fatal.go", "embedded/join.go", "embedded/server.go",
 	// apt and systemctl
-	"internal/base/apt/command.go", "internal/base/apt/install.go", "internal/ops/extension/add.go", "internal/host/harden/items_system.go",
+	"internal/ops/extension/add.go", "internal/host/harden/items_system.go",
 	// Go's packages flag and crypto/tls
 	"cmd/pgha/help.go", "internal/ui/doctor/checks_network.go",
 }
@@ -38,11 +39,10 @@ var foreignReaders = []string{
 // wordingIndependent lists the functions that search one of pgha's sentences for something other than fixed words, and says for what.
 // Most of them only tidy a line for display.
 var wordingIndependent = map[string]string{
-	"cmd/pgha.diagnoseDaemonDown":          "an error that it would print twice",
 	"cmd/pgha.withStartupAdvice":           "the line that a condition renders as",
 	"internal/base/neterr.Advise":          "the text of the error that it wraps",
+	"internal/base/remedy.Split":           "the command that its own error appended",
 	"internal/daemon/notify.conditionText": "the name of a node, which it would print twice",
-	"internal/host/logs.LastError":         "the key event, in the logs of early versions",
 	"internal/host/logs.auditChanges":      "the kind of an operation, which ops.describeEnd puts first",
 	"internal/host/logs.failStatement":     "the mark of a redacted password",
 	"internal/node/advice.startGeneration": `"this node", which it replaces by a name; other words are shown unchanged`,

@@ -156,7 +156,15 @@ var ownedIdioms = []struct {
 		"internal/lab":            "it starts hosts, and programs with the caller's environment",
 		"tests":                   "the test kit",
 		"cmd/pgha/config_edit.go": "the editor needs the user's locale",
-		"cmd/pgha/doctor.go":      "a repair command talks to the user",
+		"cmd/pgha/doctor_fix.go":  "a repair command talks to the user",
+	}},
+	{regexp.MustCompile(`^os\.Environ$`), "use the environment of run.Command, which omits the host's settings", map[string]string{
+		"internal/base/run":             "the owner",
+		"supervisor":                    "its shim passes on the environment that it was given",
+		"tests":                         "the test kit",
+		"internal/ops/upgrade/image.go": "it starts pgha",
+		"cmd/pgha/psql.go":              "the session is the user's",
+		"cmd/pgha/watch.go":             "it reads the terminal's settings",
 	}},
 	{regexp.MustCompile(`(?i)\b(WHERE|AND|OR)\s+\(?(\w+\.)?datallowconn\b|datconnlimit\s*(=|<>|!=)\s*-2`),
 		"use pgsession.Databases, Connectable or Invalid", map[string]string{

@@ -176,6 +176,8 @@ var allowedLocations = []struct {
 }{
 	{"/var/lib/pgha/pki/sealing.key", "the sealing key", 0o600},
 	{"/var/lib/pgha/pki/*.pem", "key *", 0o600},
+	{"/var/lib/pgha/spare/sealing.key", "the sealing key", 0o600},
+	{"/var/lib/pgha/spare/*.pem", "key *", 0o600},
 	{"/var/lib/pgha/patroni/patroni.yml*", "password *", 0o640}, // owned by root and PostgreSQL's group
 	{"/var/lib/pgha/stats-password", "password stats_page", 0o600},
 	{"/var/lib/pgha/backup/pgbackrest.conf", "secret of backups", 0o640},

@@ -108,7 +108,7 @@ func testFailoverReadiness(t *testing.T, cluster *clustertest.Cluster) {
 		c.runScript(t, c.primary, "install -d -m 700 -o postgres -g postgres /var/lib/pgha/fast")
 		c.execSQL(t, "postgres", "SET synchronous_commit = local", "CREATE TABLESPACE fast LOCATION '/var/lib/pgha/fast'")
 		c.runScript(t, c.replica, c.awaitRemedy(t, c.replica+" is not a running replica",
-			`directory "/var/lib/pgha/fast" does not exist: `, "install -d "))
+			`directory "/var/lib/pgha/fast" does not exist; PostgreSQL starts by itself after: `, "test ! -e "))
 		c.AwaitHealthy(t)
 		c.execSQL(t, "postgres", "DROP TABLESPACE fast")
 		c.AwaitHealthy(t)

@@ -120,6 +120,7 @@ func (s scene) clusterRuns() []dryRun {
 		planned(api.OpReinit, api.ReinitRequest{Node: s.replica, Discard: true}),
 		planned(api.OpReload, api.ReloadRequest{}),
 		planned(api.OpRenewCerts, api.RenewOrder{}),
+		planned(api.OpRepairPostgres, none),
 		planned(api.OpRestart, api.RestartRequest{Rolling: true}),
 		planned(api.OpRestartDaemon, none),
 		planned(api.OpResume, api.PauseRequest{}),

@@ -260,10 +260,11 @@ func (e *alertEnv) alertAnnotations(ctx context.Context, name string) (string, e
 	return strings.Join(out, "\n"), nil
 }
 
-// applyRemedy runs the remedy as printed, but without a confirmation prompt. The hosts have no systemd, so systemctl start is emulated.
+// applyRemedy runs the remedy as printed, but without a confirmation prompt. Status on a stopped node says to start pgha, and
+// the hosts have no systemd, so that is emulated.
 func (e *alertEnv) applyRemedy(t *testing.T, diag diagnosis) {
 	t.Helper()
-	if diag.remedy == "systemctl start pgha" {
+	if diag.remedy == "pgha status" {
 		if err := e.Run(timeoutCtx(t, stepTimeout), diag.host); err != nil {
 			t.Fatal(err)
 		}
@@ -329,7 +330,7 @@ func (e *alertEnv) killWitness(t *testing.T) diagnosis {
 	if err := e.Kill("witness"); err != nil {
 		t.Fatal(err)
 	}
-	return diagnosis{keywords: []string{"witness"}, remedy: "systemctl start pgha", host: "witness", alert: "PghaNodeDown"}
+	return diagnosis{keywords: []string{"witness"}, remedy: "pgha status", host: "witness", alert: "PghaNodeDown"}
 }
 
 // abandonSlot creates an unused slot, as a retired backup tool would leave behind, and generates WAL.

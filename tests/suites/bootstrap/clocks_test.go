@@ -83,7 +83,7 @@ func (c clockCluster) awaitAdvice(t *testing.T, advice string, survives bool) {
 		s := c.AwaitStatus(t, h, "the advice "+advice, func(s api.Status) bool {
 			all := strings.Join(s.ToDo, "\n")
 			return all != "" && strings.Contains(s.ToDo[0], advice) && s.Survives == survives &&
-				!strings.Contains(all, "recover quorum") && !strings.Contains(all, "systemctl start pgha")
+				!strings.Contains(all, "recover quorum") && !strings.Contains(all, "start the host")
 		})
 		t.Logf("%s: %s: %s: %q", h, s.Health, s.Verdict, s.ToDo)
 	}

@@ -116,7 +116,7 @@ func TestBadInputOnFreshHost(t *testing.T) {
 			setup: withFile("/var/lib/pgha/state.json", `{"cluster_id":"c","node":"fresh","phase":"preparing"}`),
 			want:  []string{"pgha join was interrupted", "pgha reset"}},
 		{name: "run on no node", args: []string{"run"},
-			want: []string{"/etc/pgha/pgha.yml does not exist", "pgha init, or pgha join TOKEN"}},
+			want: []string{"this host is not a node of a cluster", "pgha init", "pgha join TOKEN"}},
 		{name: "reset of no node", args: []string{"reset", "--yes"}, want: []string{"this host is not a node: there is nothing to reset"}},
 		{name: "psql on no node", args: []string{"psql"}, want: []string{"not a node of a cluster"}},
 		{name: "token on no node", args: []string{"token", "create"}, want: []string{"this host is not a node of a cluster"}},

@@ -107,7 +107,7 @@ func isVolatilePath(path string) bool {
 	path = clustertest.FinalPath(path)
 	switch path {
 	case "/var/lib/pgha/etcd", "/var/lib/pgha/postgres", "/var/lib/pgha/marks.json",
-		"/var/lib/pgha/last-known.json", "/var/lib/pgha/contact.json":
+		"/var/lib/pgha/last-known.json", "/var/lib/pgha/contact.json", "/var/lib/pgha/spare":
 		return true
 	}
 	return filepath.Ext(path) == ".tail"

@@ -303,6 +303,13 @@ func (f *joinFixture) testBadFiles(t *testing.T) {
 		withoutPath(pki)(t, h)
 		f.copyTree(t, "n1", h, pki)
 	}
+	lost := func(path string) func(*testing.T, *lab.Host) {
+		return func(t *testing.T, h *lab.Host) {
+			t.Helper()
+			withoutPath(path)(t, h)
+			withoutPath("/var/lib/pgha/spare")(t, h)
+		}
+	}
 	checkRejected(t, f.bed, "o1", []badInputCase{
 		{name: "unknown key", args: run, setup: withEditedFile(config, addr, addr+"\nadress: x"),
 			want: []string{config + ":", `key "adress": there is no such key`}},
@@ -318,15 +325,15 @@ func (f *joinFixture) testBadFiles(t *testing.T) {
 			want: []string{`data node "n1" of cluster "other"`, `data node "o1" of cluster "other"`, "pgha reset"}},
 		{name: "wrong cluster name", args: run, setup: withEditedFile(config, "cluster: other", "cluster: main"),
 			want: []string{`of cluster "main"`, `of cluster "other"`}},
-		{name: "no configuration", args: run, setup: withoutPath(config), want: []string{config + " does not exist"}},
-		{name: "no state", args: run, setup: withoutPath(state), want: []string{"not a node of a cluster"}},
+		{name: "no configuration", args: run, setup: lost(config), want: []string{config + " does not exist"}},
+		{name: "no state", args: run, setup: lost(state), want: []string{state + " is missing", "no spare copy"}},
 		{name: "init without the state", args: []string{"init", "--no-service", "--yes", "--name", "o1", "--address", f.bed.Addr("o1")},
 			setup: withoutPath(state),
-			want:  []string{state + " is missing: restore that file"}},
-		{name: "CA missing", args: run, setup: withoutPath(pki + "/ca.crt"), want: []string{pki + "/ca.crt", "restore it from a backup"}},
-		{name: "all certificates missing", args: run, setup: withoutPath(pki), want: []string{pki + "/ca.crt", "restore it from a backup"}},
+			want:  []string{state + " is missing: pgha doctor --fix"}},
+		{name: "CA missing", args: run, setup: lost(pki + "/ca.crt"), want: []string{pki + "/ca.crt", "no spare copy"}},
+		{name: "all certificates missing", args: run, setup: lost(pki), want: []string{pki + "/ca.crt", "no spare copy"}},
 		{name: "foreign certificates", args: run, setup: foreign,
-			want: []string{f.main.ClusterID, f.other.ClusterID, "put this node's own files back"}},
+			want: []string{f.main.ClusterID, f.other.ClusterID, "pgha doctor --fix"}},
 	}, nil)
 }
 

@@ -24,7 +24,7 @@ func joinWithMissingLibrary(e testEnv, host, token string) {
 	go func() {
 		err := testbed.Until(ctx, "the join to say what lacks", func() error {
 			stderr := e.bed.Stderr(host)
-			if !strings.Contains(stderr, `could not access file "pg_stat_statements": No such file or directory: apt install postgresql-`) {
+			if !strings.Contains(stderr, `could not access file "pg_stat_statements": No such file or directory; PostgreSQL starts by itself after: apt install postgresql-`) {
 				return fmt.Errorf("it says: %s", stderr)
 			}
 			return nil

@@ -144,7 +144,7 @@ func (c *threeNodeCluster) testMetrics(t *testing.T) {
 			"pgha_etcd_voters_up": 3, "pgha_etcd_quorum_margin": 1, "pgha_problems": 0,
 		}
 		// No failover has happened and no data has been moved aside yet. A replica may have no standby.
-		missing := []string{"pgha_failover_phase_seconds", "pgha_failover_last_timestamp_seconds", "pgha_old_data"}
+		missing := []string{"pgha_failover_phase_seconds", "pgha_failover_last_timestamp_seconds", "pgha_old_data", "pgha_kept_data"}
 		if h != "witness" {
 			oneIfHost := func(x string) float64 { return map[bool]float64{true: 1}[h == x] }
 			for name, v := range map[string]float64{

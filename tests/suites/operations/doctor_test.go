@@ -57,7 +57,7 @@ func (r *testRig) testDoctor(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.AwaitFinding(t, "witness", "members", doctor.Critical, "pgha on "+replica+" does not answer, but its host is up",
-			"on "+replica+": systemctl start pgha")
+			"on "+replica+": pgha status")
 		report := r.RunDoctor(t, replica)
 		if first := report.Findings[0]; first.ID != "daemon" || !strings.Contains(first.Command, "pgha run") || len(report.Passed) < 10 {
 			t.Errorf("on the host itself it does not say first why the daemon is down, or looks at little else:\n%s", clustertest.FormatReport(report))

@@ -250,14 +250,17 @@ func (m *mistakes) testDamagedFiles(t *testing.T) {
 	m.shell(t, "witness", "sed -i /adress/d /etc/pgha/pgha.yml")
 
 	m.stopReplica(t)
-	m.shell(t, m.replica, ": >/var/lib/pgha/marks.json")
-	m.MustFail(t, m.replica, []string{"run"}, "marks.json", "delete it")
-	m.shell(t, m.replica, "rm /var/lib/pgha/marks.json")
+	m.shell(t, m.replica, ": >/var/lib/pgha/marks.json; rm -r /var/lib/pgha/pki /etc/pgha/pgha.yml")
+	m.startReplica(t)
+	m.awaitRoles(t)
+
+	m.stopReplica(t)
+	m.shell(t, m.replica, "rm /var/lib/pgha/marks.json /var/lib/pgha/spare/marks.json")
 	m.startReplica(t)
 	m.AwaitCondition(t, m.replica, api.CodeDiskRolledBack)
 
 	m.stopReplica(t)
-	m.shell(t, m.replica, ": >/var/lib/pgha/state.json")
+	m.shell(t, m.replica, ": >/var/lib/pgha/state.json; rm /var/lib/pgha/spare/state.json")
 	m.MustFail(t, m.replica, []string{"run"}, "state.json", "pgha reset --force")
 	m.MustRun(t, m.replica, "reset", "--force", "--yes")
 	m.MustJoin(t, m.replica, m.JoinToken(t, m.primary, "member", "replace", "--json", m.replica))

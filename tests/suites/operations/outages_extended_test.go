@@ -3,10 +3,10 @@
 package operations
 
 import (
-	"strings"
 	"testing"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/tests/kit/clustertest"
 	"pgha/tests/kit/manual"
 	"pgha/tests/kit/safety"
@@ -36,13 +36,12 @@ func (r *outageRig) checkWraparoundRunbook(t *testing.T) {
 	r.MustRun(t, r.primary, "psql", "-c", "VACUUM (FREEZE)") // makes PostgreSQL compute its limits again
 	r.MustFail(t, r.primary, []string{"psql", "-d", "app", "-c", "INSERT INTO public.kept VALUES (9)"}, "not accepting commands")
 	c := r.awaitNamed(t, o)
-	if !c.BlocksWrites || !strings.Contains(r.runRemedy(t, c), "--single") {
-		t.Errorf("%+v does not lead to the runbook", c)
+	if !c.BlocksWrites || c.Command != remedy.Fix {
+		t.Errorf("%+v does not lead to the repair", c)
 	}
 	r.awaitNotification(t, "problem", o.names...)
-	for _, step := range []string{"maintenance enter", "--single", "pgha resume", "maintenance leave"} {
-		r.shell(t, strings.ReplaceAll(manual.Block(t, "runbooks/wraparound.md", step), " n2", " "+r.replica))
-	}
+	t.Log(r.Pgha(t.Context(), r.primary, "doctor", "--fix", "--yes")) // its exit status is that of the remaining findings
+	r.shell(t, manual.Block(t, "runbooks/wraparound.md", "TRUNCATE false"))
 	o.checkCured(t)
 	r.AwaitHealthy(t)
 	r.Query(t, r.primary, "INSERT INTO public.kept VALUES (2)")

@@ -29,7 +29,7 @@ func TestBrokenPaths(t *testing.T) {
 		t.Helper()
 		c.AwaitStatus(t, primary, text, func(s api.Status) bool {
 			advice := strings.Join(s.ToDo, "\n")
-			return strings.Contains(advice, text) && !strings.Contains(advice, "systemctl start")
+			return strings.Contains(advice, text) && !strings.Contains(advice, "start the host")
 		})
 	}
 	repair := func() {

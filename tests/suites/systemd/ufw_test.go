@@ -128,7 +128,7 @@ func (s *ufwSuite) testFirewallOff(t *testing.T) {
 	if !strings.Contains(out, "ufw") {
 		t.Error("the change does not warn about ufw")
 	}
-	s.waitShell(t, s.n1, "pgha doctor | grep -o 'ufw allow.*' >/root/advice")
+	s.waitShell(t, s.n1, "pgha doctor | grep '; ufw allow' | grep -o 'ufw allow.*' >/root/advice")
 	s.checkDropped(t, strangerAddr, portClients)
 	if out := runLogged(ctx, t, s.n1, 0, "sh", "-ex", "/root/advice"); !strings.Contains(out, "proto udp") {
 		t.Error("the commands do not allow heartbeats")

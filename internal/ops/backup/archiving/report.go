@@ -7,6 +7,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/diskuse"
 	"pgha/internal/base/host"
+	"pgha/internal/ops/backup/settings"
 )
 
 const (
@@ -40,6 +41,8 @@ func decideTimeUntilPause(backlog uint64, age time.Duration, free, total uint64)
 		return 0
 	}
 	left := pausesAt - min(used, pausesAt)
+	minBacklog := total / 100 * settings.MinBacklogPercent // a smaller one stays, however full the disk is
+	left = max(left, min(minBacklog-min(backlog, minBacklog), free))
 	seconds := age.Seconds() * float64(left) / float64(backlog)
 	return time.Duration(min(max(seconds, 1), maxTimeUntilPause.Seconds())) * time.Second
 }

@@ -2,6 +2,7 @@ package channel
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -157,8 +158,9 @@ func (ch *Channel) StartRemote(ctx context.Context, req pgbackrest.RemoteRequest
 	output := bufio.NewReader(out)
 	process := &remoteProcess{Reader: output, WriteCloser: in, cmd: cmd, cancel: cancel}
 	if _, err := output.Peek(1); err != nil {
-		_ = process.Close() // stderr has the reason
-		return nil, cluster.Errorf(cluster.CodeUnavailable, "pgBackRest on %s: %s", ch.n.Config.Name, strings.TrimSpace(stderr.String()))
+		exit := cmp.Or(process.Close(), err)
+		reason := cmp.Or(run.Excerpt(stderr.String()), exit.Error())
+		return nil, cluster.Errorf(cluster.CodeUnavailable, "pgBackRest on %s: %s", ch.n.Config.Name, reason)
 	}
 	return process, nil
 }

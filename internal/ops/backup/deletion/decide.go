@@ -8,6 +8,7 @@ import (
 	"pgha/internal/base/diskuse"
 	"pgha/internal/model/clocks"
 	"pgha/internal/ops/backup/dates"
+	"pgha/internal/ops/backup/settings"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -16,8 +17,6 @@ const (
 	minGoodFulls = 2
 	// spikeDuration is how long a disk must be low before anything is deleted, unless it is about to fill.
 	spikeDuration = 10 * time.Minute
-	// minBacklogPercent is the least unarchived WAL, as a share of the disk, that is worth discarding.
-	minBacklogPercent = 5
 	// minGainDivisor spares backups whose deletion would hardly relieve a disk: it must free the disk's reserve divided by this.
 	minGainDivisor = 4
 )
@@ -149,7 +148,7 @@ func (f Facts) backlogFillsDisk() bool {
 	// A database that stops on a full disk is worse than lost WAL; a full backup closes the gap later.
 	isNearlyFull := f.WALDisk.Exceeds(diskuse.FullPercent) || f.WALDisk.Level() == diskuse.AboutToFill
 	staysLow := f.WALDisk.Exceeds(diskuse.LowPercent) && f.WALDisk.LowFor >= spikeDuration
-	backlogMatters := f.Backlog >= f.WALDisk.Total/100*minBacklogPercent
+	backlogMatters := f.Backlog >= f.WALDisk.Total/100*settings.MinBacklogPercent
 	return (isNearlyFull || staysLow) && backlogMatters
 }
 

@@ -35,7 +35,7 @@ func TestBuildConfig(t *testing.T) {
 	}{
 		{"the nodes' disks", settings.Settings{}, settings.Secrets{}, 2,
 			[]string{"repo1-host=n1", "repo1-path=/var/lib/pgha/backup/repo/ID",
-				"repo2-path=/var/lib/pgha/backup/repo/ID", "cmd-ssh=/var/lib/pgha/backup/connect", "repo2-retention-full=3",
+				"repo2-path=/var/lib/pgha/backup/repo/ID", "cmd-ssh=/etc/pgha/connect", "repo2-retention-full=3",
 				"pg1-path=/var/lib/pgha/postgres/15/data", "pg1-port=5442", "pg1-socket-path=/run/pgha/postgres"}, ""},
 		{"a mount", settings.Settings{Store: "file:///mnt/nfs"}, settings.Secrets{Passphrase: "p"}, 3,
 			[]string{"repo3-path=/mnt/nfs/ID", "repo3-cipher-pass=p", "repo3-retention-full=14"}, ""},

@@ -9,16 +9,20 @@ import (
 	"time"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/run"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/pgbackrest"
 )
 
 var (
-	fatalRE       = regexp.MustCompile(`(?m)(?:FATAL|PANIC):  (.*)$`)
+	fatalRE       = regexp.MustCompile(`(?m)(?:FATAL|PANIC):  (.*)(?:\n.*(DETAIL:  .*))?$`)
 	lastCommitRE  = regexp.MustCompile(`last completed transaction was at log time (\S+ \S+)`)
 	fetchFailedRE = regexp.MustCompile(`FATAL:  could not restore file "([^"]+)" from archive`)
 	replayedRE    = regexp.MustCompile(`restored log file "([0-9A-F]{24})" from archive`)
 )
+
+// endingLines covers what PostgreSQL logs from the death of one of its processes until it exits.
+const endingLines = 5
 
 // exitErrorFromLog returns the reason why a server exited before its target.
 func exitErrorFromLog(log string) error {
@@ -41,11 +45,15 @@ func exitErrorFromLog(log string) error {
 		return strings.HasPrefix(m[1], "the database system is ") // the answer to pgha's own connection attempts
 	})
 	if len(all) == 0 {
-		lines := strings.Split(strings.TrimSpace(log), "\n")
-		return fmt.Errorf("the temporary instance exited unexpectedly: %s", lines[len(lines)-1])
+		lines := strings.Split(strings.TrimSpace(fatalRE.ReplaceAllString(log, "")), "\n")
+		ending := strings.Join(lines[max(0, len(lines)-endingLines):], "\n")
+		return fmt.Errorf("the temporary instance exited unexpectedly: %s", run.Excerpt(ending))
 	}
-	reason := all[0][1] // later errors are consequences
+	reason := run.Excerpt(all[0][1] + "\n" + all[0][2]) // later errors are consequences
 	if strings.Contains(reason, "could not access file") || strings.Contains(reason, "could not load library") {
+		if !strings.Contains(reason, "No such file") {
+			return fmt.Errorf("the temporary instance does not start: %s", reason)
+		}
 		return fmt.Errorf("the temporary instance does not start: %s: install the package that has this library on this host too", reason)
 	}
 	return damagedBackupError{fmt.Errorf("the temporary instance does not start: %s", reason)}

@@ -42,11 +42,13 @@ func TestExitErrorFromLog(t *testing.T) {
 		{"the store is away", "WARN: repo1: [HostConnectError] unable to connect to 'store:443'\n      HINT: x\nERROR: [103]: unable to find a valid repository\n" +
 			stamp + "FATAL:  could not restore file \"000000010000000000000007\" from archive: child process exited with exit code 255\n" +
 			stamp + "LOG:  database system is shut down\n",
-			"stopped at the WAL file 000000010000000000000007, which cannot be fetched from the repository: the repository does not answer: check the network and the repository's address. Repeat the command"},
+			"stopped at the WAL file 000000010000000000000007, which cannot be fetched from the repository: the repository does not answer (repo1: [HostConnectError] unable to connect to 'store:443'): check the network and the repository's address. Repeat the command"},
 		{"the store says nothing", stamp + "FATAL:  could not restore file \"00000002.history\" from archive: child process exited with exit code 255\n",
 			"pgBackRest reported no reason. Repeat"},
 		{"a refused connection", stamp + "FATAL:  the database system is starting up\n" + stamp + "PANIC:  two\n", "does not start: two"},
-		{"killed", "a line\nthe last\n", "exited unexpectedly: the last"},
+		{"killed", stamp + "LOG:  startup process (PID 8) was terminated by signal 9: Killed\n" +
+			stamp + "LOG:  database system is shut down\n", "terminated by signal 9"},
+		{"a detail", stamp + "FATAL:  one\n" + stamp + "DETAIL:  two\n", "does not start: one DETAIL: two"},
 		{"nothing", "", "exited unexpectedly"},
 	} {
 		if err := exitErrorFromLog(tc.log); !strings.Contains(err.Error(), tc.want) {

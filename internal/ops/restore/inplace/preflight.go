@@ -3,7 +3,6 @@ package inplace
 import (
 	"cmp"
 	"context"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/ops/restore/message"
 	"pgha/internal/ops/restore/target"
+	"pgha/internal/pg/patroni"
 )
 
 // idFormat derives an operation's ID from its start time.
@@ -63,7 +63,7 @@ func (c *coordinator) runPreflight(ctx context.Context, req api.RestoreRequest) 
 // newOperation returns an operation that begins now, with a new name for the data that it will move aside.
 func newOperation(n *node.Node) operation {
 	now := time.Now().UTC()
-	aside := filepath.Base(filepath.Clean(n.Config.Postgres.DataDir)) + ".aside-" + now.Format("20060102T150405")
+	aside := patroni.AsideName(n.Config.Postgres.DataDir, now)
 	return operation{ID: now.Format(idFormat), Phase: phaseStopReplicas, Since: now.Truncate(time.Second), Aside: aside}
 }
 

@@ -129,7 +129,10 @@ func (r *replacer) withRemainingWAL(ctx context.Context, op operation, plan sele
 	if err != nil {
 		return plan, err
 	}
-	return op.Rescue.ExtendPlan(ctx, plan, rebuildWorkspace(r.n, r.disk), r.n.Config.Postgres.DataDir, rescue.TracesOf(l), op.Discard)
+	warn := func(err error) {
+		r.n.Log.Warn("the restore continues, but the archive may have a gap before the next full backup", "err", err)
+	}
+	return op.Rescue.ExtendPlan(ctx, plan, rebuildWorkspace(r.n, r.disk), r.n.Config.Postgres.DataDir, rescue.TracesOf(l), op.Discard, warn)
 }
 
 // archiveBeforeOverwrite archives all remaining WAL of a rescue that can no longer be cancelled, and is about to overwrite it.

@@ -89,7 +89,9 @@ func (r Rescue) checkPremises(reach gate.Position, traces PrimaryTraces) error {
 
 // ExtendPlan adds to a plan the WAL that only the data directory dir has, and checks the rescue's premises against the present traces.
 // w is the workspace of the restore. If the restore overwrites dir, unreadable WAL there is always an error.
+// warn gets a failure that does not stop the rescue.
 func (r Rescue) ExtendPlan(ctx context.Context, plan selection.Plan, w engine.Workspace, dir string, now PrimaryTraces, overwrites bool,
+	warn func(error),
 ) (selection.Plan, error) {
 	run, reach, err := FindRemainingWAL(ctx, plan, dir)
 	unreadWALMatters := overwrites || !reach.Reaches(r.Reach) // it would be destroyed, or the operator was promised more
@@ -102,23 +104,26 @@ func (r Rescue) ExtendPlan(ctx context.Context, plan selection.Plan, w engine.Wo
 	for i, c := range plan.Candidates {
 		plan.Candidates[i].WALEnd = max(c.WALEnd, run.LSN)
 	}
-	archiveFinishedFiles(ctx, plan, run)
+	if err := archiveFinishedFiles(ctx, plan, run); err != nil && ctx.Err() == nil {
+		warn(err)
+	}
 	plan.Repository = walSupplier{plan.Repository, run.Files, w}
 	return plan, nil
 }
 
 // archiveFinishedFiles keeps the archive free of a gap: the restored timeline repeats only the unfinished last file.
 // The rescue does not depend on it, and the full backup that follows closes any gap.
-func archiveFinishedFiles(ctx context.Context, plan selection.Plan, run pgdata.WALRun) {
+func archiveFinishedFiles(ctx context.Context, plan selection.Plan, run pgdata.WALRun) error {
 	finished := run.Files
 	if len(finished) > 0 && run.LSN%plan.SegmentSize != 0 {
 		finished = finished[:len(finished)-1]
 	}
 	for _, file := range finished {
 		if err := plan.Repository.Push(ctx, file); err != nil {
-			return
+			return fmt.Errorf("archive the remaining WAL file %s: %w", filepath.Base(file), err)
 		}
 	}
+	return nil
 }
 
 // walSupplier puts WAL files into each restored backup. PostgreSQL reads them where the archive ends.

@@ -51,10 +51,11 @@ func TestRescueReplaysRemainingWAL(t *testing.T) {
 	}
 	w := workspaceOf(s)
 	beyond := Rescue{MustReach: gate.Position{Timeline: 1, LSN: reported.Reach().LSN + 1}}
-	if _, err := beyond.ExtendPlan(ctx, plan, w, remains, PrimaryTraces{}, false); err == nil {
+	warn := func(err error) { t.Error(err) }
+	if _, err := beyond.ExtendPlan(ctx, plan, w, remains, PrimaryTraces{}, false, warn); err == nil {
 		t.Error("the rescue gives up newer data")
 	}
-	plan, err := Rescue{MustReach: reported.Reach()}.ExtendPlan(ctx, plan, w, remains, PrimaryTraces{}, false)
+	plan, err := Rescue{MustReach: reported.Reach()}.ExtendPlan(ctx, plan, w, remains, PrimaryTraces{}, false, warn)
 	must.Succeed(t, err)
 	restored, err := w.ReplacementRecovery(remains, plan, engine.Hooks{}).RecoverTo(ctx, plan)
 	must.Succeed(t, err)

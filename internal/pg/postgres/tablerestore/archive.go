@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/run"
 )
 
 // address identifies an object by the OIDs of its catalog and its row.
@@ -111,7 +112,7 @@ func (j *job) run(ctx context.Context, program string, args ...string) (string, 
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("run %s: %w: %.2000s", program, err, strings.TrimSpace(stderr.String()))
+		return "", fmt.Errorf("run %s: %w: %s", program, err, run.Excerpt(stderr.String()))
 	}
 	return string(out), nil
 }

@@ -1,0 +1,52 @@
+package databases
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/sqladmin"
+)
+
+// asPostgres begins a command that must not have root's rights.
+const asPostgres = "runuser -u " + patroni.OSUser + " -- "
+
+// systemDirs hold what root runs or obeys, such as the drop-ins of units.
+var systemDirs = []string{"/etc", "/usr", "/lib", "/lib64", "/bin", "/sbin", "/boot", "/root", "/run", "/var/spool", "/var/lib/dpkg"}
+
+// createCommand returns the command that creates a directory for postgres, or "". That user can forge the path in the log, so root
+// creates nothing among the system's files, nor where a link could redirect it.
+func createCommand(path string) string {
+	existing, missing := path, ""
+	for {
+		if resolved, err := filepath.EvalSymlinks(existing); err == nil {
+			existing = resolved
+			break
+		}
+		if _, err := os.Lstat(existing); err == nil { // a broken link
+			return ""
+		}
+		existing, missing = filepath.Dir(existing), filepath.Join(filepath.Base(existing), missing)
+	}
+	path = filepath.Join(existing, missing)
+	if !isOnlyRoots(existing) {
+		return asPostgres + "mkdir -p -m 700 " + sqladmin.QuoteShell(path)
+	}
+	if slices.ContainsFunc(systemDirs, func(dir string) bool { return isBelow(dir, path) }) {
+		return ""
+	}
+	const create = "test ! -e %[1]s && install -d -m 700 -o postgres -g postgres %[1]s" // install would give away an existing one
+	return fmt.Sprintf(create, sqladmin.QuoteShell(path))
+}
+
+// isOnlyRoots reports whether root owns dir and its parents, and none of them is world-writable.
+func isOnlyRoots(dir string) bool {
+	var st syscall.Stat_t
+	if syscall.Lstat(dir, &st) != nil || st.Uid != 0 || st.Mode&0o002 != 0 {
+		return false
+	}
+	return dir == "/" || isOnlyRoots(filepath.Dir(dir))
+}

@@ -1,0 +1,95 @@
+package doctor
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"pgha/internal/base/remedy"
+	"pgha/internal/model/config"
+	"pgha/internal/pg/patroni"
+)
+
+// checkReach returns the first directory that keeps postgres from its programs or files. The daemon repairs pgha's own directories.
+func checkReach(cfg config.File, p config.Paths) error {
+	user, exists := lookupUser(patroni.OSUser)
+	if !exists {
+		return nil
+	}
+	dirs := []string{cfg.Postgres.BinDir, "/usr/bin", debianModules, filepath.Dir(p.Lib), filepath.Dir(p.Log), filepath.Dir(p.Run)}
+	for _, pattern := range []string{
+		"/usr/lib/*-linux-gnu", filepath.Join(cfg.Postgres.BinDir, "../lib"),
+		fmt.Sprintf("/usr/share/postgresql/%d/timezonesets", cfg.PGMajor()),
+	} {
+		found, _ := filepath.Glob(pattern) // a malformed pattern finds nothing
+		dirs = append(dirs, found...)
+	}
+	if !isWithin(p.Lib, cfg.Postgres.DataDir) {
+		dirs = append(dirs, filepath.Dir(cfg.Postgres.DataDir))
+	}
+	for _, dir := range dirs {
+		if err := checkWay("/", dir, user); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkWay checks each directory from root to dir. It ends below the first one that others can change, because they could redirect
+// the command there.
+func checkWay(root, dir string, user syscall.Credential) error {
+	path := root
+	for name := range strings.SplitSeq(dir, "/") {
+		path = filepath.Join(path, name)
+		var st unix.Stat_t
+		if unix.Stat(path, &st) != nil {
+			return nil
+		}
+		if who := findDeniedClass(st, user); who != "" && !hasACL(path) {
+			access := "+x"
+			if isWithin("/usr", path) { // Python and PostgreSQL list their directories
+				access = "+rx"
+			}
+			cause := fmt.Errorf("the user postgres cannot enter %s, which has mode %04o", path, st.Mode&0o7777)
+			return remedy.With(cause, "chmod "+who+access+" "+remedy.Quote(path))
+		}
+		if st.Uid != 0 || st.Mode&0o002 != 0 || st.Mode&0o020 != 0 && isInGroup(user, st.Gid) {
+			return nil
+		}
+	}
+	return nil
+}
+
+// findDeniedClass returns chmod's letter for the class of a user who may not enter a directory, or "".
+func findDeniedClass(dir unix.Stat_t, user syscall.Credential) string {
+	who, bit := "o", uint32(0o001)
+	if dir.Uid == user.Uid {
+		who, bit = "u", 0o100
+	} else if isInGroup(user, dir.Gid) {
+		who, bit = "g", 0o010
+	}
+	if dir.Mode&bit != 0 {
+		return ""
+	}
+	return who
+}
+
+func isInGroup(user syscall.Credential, gid uint32) bool {
+	return user.Gid == gid || slices.Contains(user.Groups, gid)
+}
+
+// hasACL reports whether the mode may not tell who has access.
+func hasACL(path string) bool {
+	size, err := unix.Getxattr(path, "system.posix_acl_access", nil)
+	return err == nil && size > 0
+}
+
+// isWithin reports whether path is dir or lies below it.
+func isWithin(dir, path string) bool {
+	relative, err := filepath.Rel(dir, path)
+	return err == nil && filepath.IsLocal(relative)
+}
