@@ -67,7 +67,7 @@ PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/
 
 .DEFAULT_GOAL := help
 .PHONY: help install package release build demo unit test test-slow test-full test-clusters test-extended scenario race ubuntu newest major soak lifetime churn recovery scan bench fuzz \
-	azure host-events sites drill screenshot go-version system test-deps full-deps extended-deps deps \
+	broken-hosts azure host-events sites drill screenshot go-version system test-deps full-deps extended-deps deps \
 	check fmt-check compile-tests lint lint-python lint-workflows vulncheck clean
 
 help: ## show this list
@@ -226,6 +226,15 @@ churn: deps build $(if $(POSTGRES),.cache/postgres-$(POSTGRES)/installed) ## com
 
 recovery: deps build ## break clusters, and recover them only as pgha status advises (STATES: seeds or names)
 	PGHA_STATES="$(STATES)" $(GO_TEST) -tags $(ALL_TAGS) -timeout 48h -v -run TestRecoveryStates ./tests/suites/recovery
+
+# The cases of make broken-hosts: a regular expression, the part of them to run, and the directory of the results.
+CASES ?=
+SHARD ?= 1/1
+RESULTS ?= bin/broken-hosts
+
+broken-hosts: deps build ## break each file, package, unit, port and role of booted hosts, and follow pgha status (CASES, SHARD, RESULTS)
+	PGHA_CASES='$(value CASES)' PGHA_SHARD=$(SHARD) PGHA_RESULTS=$(abspath $(RESULTS)) \
+		$(GO_TEST) -tags $(ALL_TAGS) -timeout 48h -v -run TestBrokenHosts ./tests/suites/systemd
 
 soak: deps build lifetime ## run make lifetime, inject every fault 20 times (ROUNDS) and write docs/FAULTS.md
 	PGHA_SCHEDULES=$(SCHEDULES) PGHA_FIRST=$$(date +%s)00000 $(GO) test -tags full -timeout 48h -v -run Simulation ./internal/gate

@@ -37,6 +37,8 @@ type clusterSuite struct {
 	n1, n2, witness *machine.Machine
 	bootstrappedAt  time.Time // a lower bound
 	writerBaseID    int64     // first row ID of the latest writer
+	brokenRows      int       // the number of rows committed by the cases that break a host
+	initFlags       []string
 
 	// Preconditions that are already established on these machines.
 	hasApp, settled, hasStorage bool
@@ -56,6 +58,10 @@ func TestQuickStart(t *testing.T) {
 		{"stop and start", cs.ensureSettled, cs.testStopAndStart},
 		{"maintenance window", cs.ensureSettled, cs.testMaintenanceWindow},
 		{"power cut of all", cs.ensureSettled, cs.testClusterPowerCut},
+		{"broken file", cs.ensureSettled, cs.brokenScenario("file:/var/lib/pgha/pki/sealing.key:deleted:primary")},
+		{"broken package", cs.ensureSettled, cs.brokenScenario("package:haproxy:deleted:replica")},
+		{"broken port", cs.ensureSettled, cs.brokenScenario("port:api:occupied:witness")},
+		{"broken role", cs.ensureSettled, cs.brokenScenario("role:replicator:nologin:replica")},
 		{"process confinement", cs.ensureSettled, cs.testConfinement},
 		{"file access", cs.ensureSettled, cs.testFileAccess},
 		{"tablespace and archive and JIT", cs.ensureStorage, cs.testJITAndArchiving},
@@ -97,7 +103,8 @@ func (cs *clusterSuite) ensureCluster(t *testing.T) {
 // initFirstNode runs pgha init on n1 and returns the join commands for a data node and a witness.
 func (cs *clusterSuite) initFirstNode(ctx context.Context, t *testing.T) []string {
 	t.Helper()
-	joins := joinCommandPattern.FindAllString(runLogged(ctx, t, cs.n1, 0, "pgha", "init", "--yes"), -1)
+	command := append([]string{"pgha", "init", "--yes"}, cs.initFlags...)
+	joins := joinCommandPattern.FindAllString(runLogged(ctx, t, cs.n1, 0, command...), -1)
 	if len(joins) != 2 || !strings.Contains(joins[1], "--witness") {
 		t.Fatalf("init printed the join commands %q, want one for a data node and one for a witness", joins)
 	}
