@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"pgha/internal/base/fsx"
 )
 
 // Unit is the input of [UnitText].
@@ -38,11 +40,7 @@ var homeDirs = []string{"/home", "/root", "/run/user"}
 
 // Hidden reports whether path is in a home directory, which pgha's unit cannot see.
 func Hidden(path string) bool {
-	return slices.ContainsFunc(homeDirs, func(h string) bool { return isWithin(path, h) })
-}
-
-func isWithin(path, dir string) bool {
-	return path == dir || strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
+	return slices.ContainsFunc(homeDirs, func(h string) bool { return fsx.IsWithin(h, path) })
 }
 
 type unitTemplateData struct {
@@ -138,7 +136,7 @@ var volatileDirs = []string{"/tmp", "/var/tmp", "/run", "/dev/shm"}
 
 // Passing reports whether path is in a volatile directory that a reboot or cleanup empties.
 func Passing(path string) bool {
-	return slices.ContainsFunc(volatileDirs, func(dir string) bool { return isWithin(path, dir) })
+	return slices.ContainsFunc(volatileDirs, func(dir string) bool { return fsx.IsWithin(dir, path) })
 }
 
 // sandboxSettings are the unit settings that hide host paths.
@@ -153,7 +151,7 @@ func unstartableReason(path string, v sandboxSettings) string {
 	switch hidesHome := v.protectHome == "yes" || v.protectHome == "tmpfs"; {
 	case path == "":
 		return ""
-	case v.privateTmp && (isWithin(path, "/tmp") || isWithin(path, "/var/tmp")), hidesHome && Hidden(path):
+	case v.privateTmp && (fsx.IsWithin("/tmp", path) || fsx.IsWithin("/var/tmp", path)), hidesHome && Hidden(path):
 		return "the unit cannot see"
 	case errors.Is(err, fs.ErrNotExist):
 		return "does not exist"

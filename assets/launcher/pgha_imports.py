@@ -115,8 +115,9 @@ def apt_command(package: str) -> list[str]:
     return ['apt-get', 'install', '--reinstall', '-y', package]
 
 
-def find_repair(module: str, file: str) -> list[str]:
-    """Returns the command that installs a module again, or that moves it away if it belongs to no package."""
+def find_repair(module: str, file: str, reason: str) -> list[str]:
+    """Returns the command that installs a module again, or that moves it away if it belongs to no package. There is none for an intact
+    package of the distribution, whose failure has another cause."""
     # Only a failure pays for these imports.
     import subprocess
     from importlib import metadata
@@ -130,7 +131,9 @@ def find_repair(module: str, file: str) -> list[str]:
     if directory.startswith('/usr/lib/'):  # also the standard library
         owner = subprocess.run(['dpkg-query', '--search', top], capture_output=True, text=True).stdout
         if owner:
-            return apt_command(owner.split(':')[0].split(',')[0])
+            name = owner.split(':')[0].split(',')[0]
+            changes = subprocess.run(['dpkg', '--verify', name], capture_output=True, text=True).stdout
+            return apt_command(name) if ' /usr/lib/' in changes or 'marshal' in reason else []  # dpkg does not verify compiled files
     for package in metadata.distributions(path=[directory]):
         if any(line.startswith((module + '/', module + '.')) for line in (package.read_text('RECORD') or '').splitlines()):
             name = package.metadata['Name']
@@ -139,7 +142,7 @@ def find_repair(module: str, file: str) -> list[str]:
 
 
 def require_imports() -> None:
-    """Imports what Patroni needs, or exits with one line that names the module at fault and ends with a command."""
+    """Imports what Patroni needs, or exits with one line that names the module at fault and ends with any command."""
     for name in REQUIRED:
         try:
             importlib.import_module(name)
@@ -149,5 +152,6 @@ def require_imports() -> None:
             module = (os.path.basename(top_level_path(file)) if file else getattr(error, 'name', None) or name).split('.')[0]
             reason = ' '.join(str(error).replace(f' ({file})', '').split())[:160] or type(error).__name__
             problem = f'cannot import the Python module {module} from {file} ({reason})' if file else f'lacks the Python module {module}'
-            sys.stderr.write(f'pgha: Patroni {problem}; run: {shlex.join(find_repair(module, file))}\n')
+            command = shlex.join(find_repair(module, file, reason))
+            sys.stderr.write(f'pgha: Patroni {problem}; run: {command}\n' if command else f'pgha: Patroni {problem}\n')
             sys.exit(IMPORT_FAILED)

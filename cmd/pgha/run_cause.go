@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 
 	"pgha/internal/daemon"
@@ -10,9 +9,10 @@ import (
 
 // FindCause returns why this node's programs cannot start, or nil.
 func (daemonDoctor) FindCause(ctx context.Context, n *daemon.Daemon, symptoms string) error {
-	var restriction error
-	if symptoms != "" {
-		restriction = doctor.FindRestriction(n.Paths) // first, because a file that the sandbox hides seems lost
+	if symptoms != "" { // first, because a file that the sandbox hides seems lost
+		if restriction := doctor.FindRestriction(n.Paths); restriction != nil {
+			return restriction
+		}
 	}
-	return cmp.Or(restriction, doctor.FindCause(ctx, n.Paths, symptoms))
+	return doctor.FindCause(ctx, n.Paths, symptoms)
 }

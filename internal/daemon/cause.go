@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/schedule"
+	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/install"
 	"pgha/internal/node/programs"
@@ -41,17 +43,21 @@ func causeJob(n *node.Node, isFailing func() bool, startFailure func() string, f
 		},
 		Run: func(ctx context.Context) error {
 			cause := find(ctx)
-			isCleared.Store(cause == nil)
-			if ctx.Err() == nil {
-				n.RecordCondition(api.Condition{Code: api.CodeProcessStart, Subject: subjectPrograms}, cause)
+			if ctx.Err() != nil || errors.Is(cause, context.DeadlineExceeded) {
+				return nil // an unfinished search refutes no known cause
 			}
+			isCleared.Store(cause == nil)
+			n.RecordCondition(api.Condition{Code: api.CodeProcessStart, Subject: subjectPrograms}, cause)
 			return nil
 		},
 	}
 }
 
-// isFailing reports whether a program of this data node does not run, or a component has failed. It reads only memory.
+// isFailing reports whether a program of this node does not run, or a component has failed. It reads only memory.
 func (d *Daemon) isFailing() bool {
+	if d.Config.Role != cluster.RoleData {
+		return len(d.Conditions()) > 0
+	}
 	isDown := func(p *supervisor.Process) bool { return p.Status().State != supervisor.Running }
 	server := d.watcher.Latest().Kind
 	return server != postgres.Primary && server != postgres.Recovery || slices.ContainsFunc(d.programs.Children(), isDown) ||
@@ -63,18 +69,31 @@ func (d *Daemon) findCause(ctx context.Context) error {
 		return nil
 	}
 	symptoms := d.symptoms()
-	if cause := d.opts.Doctor.FindCause(ctx, d, symptoms); cause != nil {
+	if cause := d.opts.Doctor.FindCause(ctx, d, symptoms); cause != nil || d.Config.Role != cluster.RoleData {
 		return cause
 	}
 	return install.CheckNamedOwners(d.Paths, d.programs.DatabaseUser(), symptoms)
 }
 
-func (d *Daemon) startFailure() string { return d.databases.NotRunningReason(api.PostgresReport{}) }
+// children returns the supervised programs. A witness has none.
+func (d *Daemon) children() []*supervisor.Process {
+	if d.programs == nil {
+		return nil
+	}
+	return d.programs.Children()
+}
+
+func (d *Daemon) startFailure() string {
+	if d.Config.Role != cluster.RoleData {
+		return ""
+	}
+	return d.databases.NotRunningReason(api.PostgresReport{})
+}
 
 // symptoms returns the messages of all that fails on this node, or "".
 func (d *Daemon) symptoms() string {
 	lines := []string{d.startFailure()}
-	for _, p := range d.programs.Children() {
+	for _, p := range d.children() {
 		st := p.Status()
 		if exit := st.LastExit; exit != nil && exit.Code != 0 && exit.Ran < programs.StartTimeout && time.Since(exit.At) < recentExit {
 			lines = append(lines, exit.String())

@@ -30,6 +30,11 @@ func TestCauseIsSoughtOnlyDuringFailure(t *testing.T) {
 	if c := n.Conditions(); len(c) != 1 || c[0].Command != "apt-get install haproxy" {
 		t.Errorf("got %+v", c)
 	}
+	cause = context.DeadlineExceeded
+	run("on a hung disk")
+	if c := n.Conditions(); len(c) != 1 || c[0].Command != "apt-get install haproxy" {
+		t.Errorf("after an unfinished search: %+v", c)
+	}
 	isFailing, cause = false, nil
 	run("while its condition lasts")
 	if job.While() || len(n.Conditions()) > 0 {

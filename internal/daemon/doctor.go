@@ -42,8 +42,8 @@ type Doctor interface {
 
 func (d *Daemon) doctorFeature() ops.Feature {
 	return ops.Feature{
-		Tasks:    func() { examineTask.Register(d.Node, d.examine) },
-		DataJobs: []schedule.Job{causeJob(d.Node, d.isFailing, d.startFailure, d.findCause)},
+		Tasks: func() { examineTask.Register(d.Node, d.examine) },
+		Jobs:  []schedule.Job{causeJob(d.Node, d.isFailing, d.startFailure, d.findCause)},
 		Endpoints: []node.Endpoint{
 			examineTask.Endpoint(d.Node, node.Members),
 			node.Readers.Allow("GET "+pathDoctor, d.doctorHandler),

@@ -40,7 +40,7 @@ func (s *Setup) Join(ctx context.Context, o JoinOptions, tok cluster.Token) erro
 	matches := func(st config.State) bool { return st.Role == o.Role && st.ClusterID == tok.ClusterID }
 	if state, err := config.LoadState(s.Paths); err == nil && matches(state) && s.replacesLocalNode(ctx, state, o, tok) {
 		return remedy.With(fmt.Errorf("this token is for a new node, but this host still has the files of the old node %s. "+
-			"Move them aside, then repeat the join", state.Node), "pgha reset --force")
+			"Move them aside, then repeat the join", state.Node), config.RejoinCommand)
 	}
 	if done, err := s.repeatIfNode(ctx, o.Name, matches); done {
 		return err

@@ -29,11 +29,14 @@ func TestHasEtcdClient(t *testing.T) {
 		t.Error("the installed Patroni does not")
 	}
 	dir := t.TempDir()
+	if out, err := exec.Command("/usr/bin/python3", "-m", "venv", "--without-pip", dir+"/empty-venv").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
 	for name, tc := range map[string]struct {
 		content string
 		want    bool
 	}{
-		"without": {"#!/bin/false\nimport patroni\n", false}, // exits as a Python without the module does
+		"without": {"#!" + dir + "/empty-venv/bin/python\nimport patroni\n", false},
 		"gone":    {"#!/no/such/python\n", false},
 		"empty":   {"", false},
 		"binary":  {"\x7fELF...\n", true},

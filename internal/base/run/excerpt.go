@@ -14,6 +14,8 @@ const (
 	maxEntry = 280
 	// minEntry is the shortest useful part of an entry.
 	minEntry = 100
+	// maxExamined is how much of each end of an output is searched for the cause.
+	maxExamined = 256 << 10
 
 	omission = "..."
 )
@@ -49,14 +51,14 @@ var (
 // It prefers the first error, since later ones are usually consequences. It only quotes, and explains nothing.
 func Excerpt(output string) string {
 	output, _, _ = strings.Cut(output, "Command was:") // pg_restore's statement may hold a password
-	entries := splitEntries(output)
+	entries := splitEntries(keepEnds(output))
 	if slices.ContainsFunc(entries, func(e entry) bool { return !e.isRoutine }) {
 		entries = dropRoutine(entries)
 	}
 	quoted, room := make([]string, len(entries)), maxExcerpt
 	for _, i := range rankEntries(entries) {
-		if quoted[i] != "" {
-			continue
+		if quoted[i] != "" || !strings.ContainsFunc(entries[i].text, unicode.IsLetter) && i != len(entries)-1 {
+			continue // bare numbers explain nothing
 		}
 		if room < min(len(entries[i].text), minEntry) {
 			break
@@ -73,6 +75,21 @@ func Excerpt(output string) string {
 		}
 	}
 	return strings.Join(parts, "; ")
+}
+
+// keepEnds omits the middle lines of a long output, whose examination would take seconds.
+func keepEnds(output string) string {
+	if len(output) <= 2*maxExamined {
+		return output
+	}
+	start, end := output[:maxExamined], output[len(output)-maxExamined:]
+	if i := strings.LastIndexByte(start, '\n'); i > 0 {
+		start = start[:i]
+	}
+	if _, rest, _ := strings.Cut(end, "\n"); rest != "" {
+		end = rest
+	}
+	return start + "\n\n" + end
 }
 
 // entry is a line of output with its indented lines, details and hints.

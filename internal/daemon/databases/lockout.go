@@ -105,7 +105,10 @@ func (m *Manager) unlockInSession(ctx context.Context) error {
 
 // unlockIn leaves the session usable after a failure, because it cannot be replaced.
 func unlockIn(ctx context.Context, c *pgx.Conn) error {
-	err := execAll(ctx, c, append([]string{"SET LOCAL lock_timeout = '2s'"}, unlockSQL...))
+	// This session belongs to the real superuser. A role that has taken its name must not get its rights.
+	const refuseImpostor = `DO $$BEGIN IF session_user <> 'postgres' AND to_regrole('postgres') IS NOT NULL THEN
+		RAISE 'another role is named postgres'; END IF; END$$`
+	err := execAll(ctx, c, append([]string{"SET LOCAL lock_timeout = '2s'", refuseImpostor}, unlockSQL...))
 	if err != nil {
 		_, _ = c.Exec(ctx, "ROLLBACK")
 	}

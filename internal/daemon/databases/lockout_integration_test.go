@@ -52,6 +52,12 @@ func TestUnlockSuperuser(t *testing.T) {
 		expect(sql, false)
 	}
 
+	lock("ALTER ROLE postgres RENAME TO boss; CREATE ROLE postgres")
+	if unlockIn(t.Context(), session) == nil {
+		t.Error("another role with the superuser's name has become a superuser")
+	}
+	lock("DROP ROLE postgres; ALTER ROLE boss RENAME TO postgres")
+
 	relationMap := filepath.Join(s.Dir, "data/global/pg_filenode.map")
 	must.Succeed(t, os.Chmod(relationMap, 0))
 	if c, err := s.Connect(t.Context(), "postgres"); err == nil || lockoutOfLogin(t.Context(), c, err, false) != nil {

@@ -7,8 +7,9 @@ import (
 	"slices"
 	"syscall"
 
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/remedy"
 	"pgha/internal/pg/patroni"
-	"pgha/internal/pg/sqladmin"
 )
 
 // asPostgres begins a command that must not have root's rights.
@@ -33,13 +34,13 @@ func createCommand(path string) string {
 	}
 	path = filepath.Join(existing, missing)
 	if !isOnlyRoots(existing) {
-		return asPostgres + "mkdir -p -m 700 " + sqladmin.QuoteShell(path)
+		return asPostgres + "mkdir -p -m 700 " + remedy.Quote(path)
 	}
-	if slices.ContainsFunc(systemDirs, func(dir string) bool { return isBelow(dir, path) }) {
+	if slices.ContainsFunc(systemDirs, func(dir string) bool { return fsx.IsWithin(dir, path) }) {
 		return ""
 	}
 	const create = "test ! -e %[1]s && install -d -m 700 -o postgres -g postgres %[1]s" // install would give away an existing one
-	return fmt.Sprintf(create, sqladmin.QuoteShell(path))
+	return fmt.Sprintf(create, remedy.Quote(path))
 }
 
 // isOnlyRoots reports whether root owns dir and its parents, and none of them is world-writable.

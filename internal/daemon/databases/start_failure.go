@@ -14,6 +14,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/apt"
+	"pgha/internal/base/fsx"
 	"pgha/internal/base/remedy"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
@@ -123,7 +124,8 @@ var (
 	missingDir       = regexp.MustCompile(`directory "([^"]+)" does not exist`)
 	readOnlyLocation = regexp.MustCompile(`could not (?:set permissions on|create) directory "(/[^"]+?)(?:/PG_\d+_\d+)?": Read-only`)
 	wrongLine        = regexp.MustCompile(`in file "(/[^"]+)" line (\d+)`)
-	emptyLockFile    = regexp.MustCompile(`lock file "((?:[^"]*/)?(?:postmaster\.pid|\.s\.PGSQL\.\d+\.lock))" is empty`)
+	damagedLockFile  = regexp.MustCompile(`lock file "((?:[^"]*/)?(?:postmaster\.pid|\.s\.PGSQL\.\d+\.lock))"(?: is empty|: ")`)
+	noSysVSegment    = regexp.MustCompile(`could not create shared memory segment: (?:No space left on device|Invalid argument)`)
 	wrongDataAccess  = regexp.MustCompile(`data directory "[^"]+" has (wrong ownership|invalid permissions)`)
 	deniedPath       = regexp.MustCompile(`could not (?:open|read) [a-z ]*"([^"]+)": Permission denied|Permission denied: '([^']+)'`)
 	closedSegment    = regexp.MustCompile(`segment "/PostgreSQL\.\d+"[^:]*: (Permission denied|Read-only file system|No space left)`)
@@ -132,6 +134,9 @@ var (
 	followsItsCause  = regexp.MustCompile(`^could not (?:load \S*pg_hba\.conf|create any )`)
 	killedStartup    = regexp.MustCompile(`^startup process \(PID \d+\) was terminated by signal`)
 )
+
+// raiseSysVLimits allows the most segments that Linux supports, and restores its defaults for their size.
+const raiseSysVLimits = "sysctl -w kernel.shmmni=32768 kernel.shmmax=18446744073692774399 kernel.shmall=18446744073692774399"
 
 // explainStartFailure adds a remedy to PostgreSQL's message, if it knows one. autoConf is the text of postgresql.auto.conf, and
 // packages maps library names to their OS packages on other nodes.
@@ -147,6 +152,9 @@ func explainStartFailure(reason, dataDir, autoConf string, packages map[string]s
 	}
 	if m := closedSegment.FindStringSubmatch(reason); m != nil {
 		return explainClosedSegment(m[1])
+	}
+	if fault := noSysVSegment.FindString(reason); fault != "" {
+		return repairedBy("the kernel's limits of shared memory are too low ("+fault+"); raise them in /etc/sysctl.d too", raiseSysVLimits)
 	}
 	if m := missingDir.FindStringSubmatch(reason); m != nil {
 		if command := createCommand(inDataDir(dataDir, m[1])); command != "" {
@@ -189,19 +197,27 @@ func installCommand(reason string, packages map[string]string) string {
 		return localeCommand(m[1])
 	}
 	if missingZone.MatchString(reason) {
-		return "apt install " + apt.LegacyZonesPackage
+		return zonesCommand("/usr/share/zoneinfo")
 	}
 	return ""
+}
+
+// zonesCommand returns the command that installs the missing time zones. Debian 13 has moved their old names to a package of their own.
+func zonesCommand(dir string) string {
+	if _, err := os.Stat(filepath.Join(dir, "Etc/UTC")); err != nil {
+		return "apt install --reinstall tzdata"
+	}
+	return "apt install " + apt.LegacyZonesPackage
 }
 
 // fileCommand returns the command that repairs a file, or "". The user postgres can forge the log and replace a file by a link, so a
 // command either acts as that user or follows no link.
 func fileCommand(reason, dataDir string) string {
-	if m := wrongLine.FindStringSubmatch(reason); m != nil && isBelow(dataDir, m[1]) {
+	if m := wrongLine.FindStringSubmatch(reason); m != nil && fsx.IsWithin(dataDir, m[1]) {
 		return fmt.Sprintf("%ssed -i '%ss/^/#/' %s", asPostgres, m[2], remedy.Quote(m[1]))
 	}
-	if m := emptyLockFile.FindStringSubmatch(reason); m != nil {
-		return "find " + remedy.Quote(inDataDir(dataDir, m[1])) + " -maxdepth 0 -type f -empty -delete"
+	if m := damagedLockFile.FindStringSubmatch(reason); m != nil {
+		return asPostgres + "rm -f " + remedy.Quote(inDataDir(dataDir, m[1])) // a running server has a valid one
 	}
 	if m := wrongDataAccess.FindStringSubmatch(reason); m != nil {
 		if m[1] == "wrong ownership" {
@@ -212,7 +228,7 @@ func fileCommand(reason, dataDir string) string {
 	if m := closedLog.FindStringSubmatch(reason); m != nil {
 		return fmt.Sprintf("%smv --backup=numbered -T %s %[2]s.old", asPostgres, m[1])
 	}
-	if m := deniedPath.FindStringSubmatch(reason); m != nil && isBelow(dataDir, inDataDir(dataDir, m[1]+m[2])) {
+	if m := deniedPath.FindStringSubmatch(reason); m != nil && fsx.IsWithin(dataDir, inDataDir(dataDir, m[1]+m[2])) {
 		// The fault may be that of a parent directory.
 		return fmt.Sprintf("chown -hR postgres: %[1]s && %[2]schmod -R u+rwX %[1]s", remedy.Quote(filepath.Clean(dataDir)), asPostgres)
 	}
@@ -225,11 +241,6 @@ func inDataDir(dataDir, path string) string {
 		return filepath.Clean(path)
 	}
 	return filepath.Join(dataDir, path)
-}
-
-func isBelow(dir, path string) bool {
-	relative, err := filepath.Rel(dir, path)
-	return err == nil && filepath.IsLocal(relative)
 }
 
 // withAdvice appends the remedies that need a person's choice.

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"pgha/internal/base/remedy"
-	"pgha/internal/pg/sqladmin"
 	"pgha/tests/kit/must"
 )
 
@@ -74,7 +73,10 @@ func TestExplainStartFailure(t *testing.T) {
 		{`invalid value for parameter "TimeZone": "US/Pacific"`, "apt install tzdata-legacy", ""},
 		{`directory "/srv/it's" does not exist: Create it`, `test ! -e '/srv/it'\''s' && install -d -m 700 -o postgres -g postgres '/srv/it'\''s'`, ""},
 		{`syntax error in file "/d/postgresql.base.conf" line 7, near end of line`, "runuser -u postgres -- sed -i '7s/^/#/' /d/postgresql.base.conf", ""},
-		{`lock file "postmaster.pid" is empty: Either another server is starting`, "find /d/postmaster.pid -maxdepth 0 -type f -empty -delete", ""},
+		{`lock file "postmaster.pid" is empty: Either another server is starting`, "runuser -u postgres -- rm -f /d/postmaster.pid", ""},
+		{`bogus data in lock file "postmaster.pid": "junk"`, "runuser -u postgres -- rm -f /d/postmaster.pid", ""},
+		{`lock file "postmaster.pid" already exists: Is another postmaster (PID 7) running in data directory "/d"?`, "", ""},
+		{"could not create shared memory segment: No space left on device", raiseSysVLimits, ""},
 		{`lock file "/etc" is empty`, "", ""},
 		{`data directory "/d" has wrong ownership`, remedy.Fix, ""},
 		{`data directory "/d" has invalid permissions`, "runuser -u postgres -- chmod 700 /d", ""},
@@ -150,7 +152,7 @@ func TestRootCreatesNoSystemDirectory(t *testing.T) {
 	for path, want := range map[string]string{
 		"/etc/systemd/system/x.service.d": "",
 		open + "/link/x.d":                "",
-		open + "/a/b":                     asPostgres + "mkdir -p -m 700 " + sqladmin.QuoteShell(open+"/a/b"),
+		open + "/a/b":                     asPostgres + "mkdir -p -m 700 " + remedy.Quote(open+"/a/b"),
 	} {
 		if got := createCommand(path); got != want {
 			t.Errorf("%s: %q, want %q", path, got, want)

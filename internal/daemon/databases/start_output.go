@@ -7,8 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
+	"pgha/internal/base/fsx"
 	"pgha/internal/base/remedy"
 	"pgha/internal/base/run"
 	"pgha/internal/pg/postgres"
@@ -74,8 +73,7 @@ func findImmutable(dataDir string) string {
 		}
 	}
 	for _, path := range paths {
-		var info unix.Statx_t
-		if unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, 0, &info) == nil && info.Attributes&unix.STATX_ATTR_IMMUTABLE != 0 {
+		if fsx.IsImmutable(path) {
 			return path
 		}
 	}

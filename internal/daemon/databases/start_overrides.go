@@ -24,7 +24,7 @@ var sharedMemorySettings = []string{
 }
 
 var (
-	sharedMemoryFault = regexp.MustCompile(`could not (?:map|create) .*(?:shared memory|semaphores)|huge pages not supported`)
+	sharedMemoryFault = regexp.MustCompile(`could not map .*shared memory|could not create semaphores|huge pages not supported`)
 	parameterWord     = regexp.MustCompile(`[a-z][a-z0-9_.]*[a-z0-9]`)
 )
 

@@ -3,6 +3,7 @@ package hostfirewall
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -28,12 +29,27 @@ func (f *Firewall) RouteFromOwnAddress(ctx context.Context) {
 		err = fmt.Errorf("%w; the other members accept only %s: add src %[2]s to this host's routes to them", err, own)
 	}
 	if f.n.Peers.UnreachableCount() > 0 {
-		if obstacle := srcroute.FindObstacle(own, memberAddrs(w, own, f.n.State.InitialCluster)); obstacle != nil {
+		if obstacle := f.findObstacle(ctx); obstacle != nil {
 			f.n.RecordCondition(api.Condition{Code: api.CodeSourceAddress}.Involving(advice.InvolvesMembers), obstacle)
 			return
 		}
 	}
 	f.n.ProblemContext(ctx, api.CodeSourceAddress, err)
+}
+
+// findObstacle returns the setting of this host's network that explains why a member is silent, or nil.
+func (f *Firewall) findObstacle(ctx context.Context) error {
+	own := f.n.Config.Address
+	var peers []netip.AddrPort
+	losesLargePackets := false
+	for _, m := range f.n.OtherMembers() {
+		peers = append(peers, netip.AddrPortFrom(m.Addr, m.Ports.API))
+		losesLargePackets = losesLargePackets || f.n.Peers.PathFault(m.Name, nil) == api.LargePacketsLost
+	}
+	if obstacle := srcroute.FindObstacle(ctx, own, peers); obstacle != nil || !losesLargePackets {
+		return obstacle
+	}
+	return srcroute.FindJumboFrames(own)
 }
 
 func (f *Firewall) runSourceCheck(ctx context.Context) error {

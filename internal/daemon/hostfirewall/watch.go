@@ -114,6 +114,9 @@ func describeBlocker(others []firewall.Other, ports cluster.Ports) (api.Conditio
 			c = c.Involving(advice.InvolvesMembers)
 		}
 		message := fmt.Sprintf("%s blocks the ports %s", o.Name, formatPorts(o.BlockedPorts))
+		if o.Outgoing {
+			message = fmt.Sprintf("%s blocks connections from this host to the ports %s of other nodes", o.Name, formatPorts(o.BlockedPorts))
+		}
 		command, isTemporary := o.Command()
 		switch {
 		case command == "":

@@ -53,6 +53,9 @@ func hostPrefixes(addrs []netip.Addr) []netip.Prefix {
 
 // advice returns instructions for coexisting with another firewall.
 func (d detector) advice(o Other) string {
+	if o.Outgoing {
+		return strings.Join(d.outgoingAdvice(o), "\n")
+	}
 	grants := d.p.grants(o)
 	var lines []string
 	each := func(line func(g grant, from netip.Prefix)) {
@@ -121,13 +124,11 @@ func iptablesAdvice(grants []grant, last string) (lines []string) {
 	return append(lines, last)
 }
 
-// tableAdvice returns the commands that open the ports in a custom table. If nftables.service loads that table, they also add the
-// rules to its file.
-func (d detector) tableAdvice(o Other, grants []grant) (lines []string) {
+// tableAdvice returns the commands that open the ports in a custom table.
+func (d detector) tableAdvice(o Other, grants []grant) []string {
 	table := strings.TrimPrefix(o.Name, nameTable)
-	isInFile := d.isLoadedAtBoot(table, o.chain)
-	if !isInFile && o.chain == "INPUT" && (table == "ip filter" || table == "ip6 filter") {
-		return iptablesAdvice(grants, persistHint) // iptables cannot list a table with nft's rules
+	if d.belongsToIptables(table, o.chain) {
+		return iptablesAdvice(grants, persistHint)
 	}
 	var rules []string
 	for _, g := range grants {
@@ -142,10 +143,21 @@ func (d detector) tableAdvice(o Other, grants []grant) (lines []string) {
 			}
 		}
 	}
+	return d.nftAdvice(table, o.chain, rules)
+}
+
+// belongsToIptables reports whether a chain must be changed with iptables, which cannot list a table with nft's rules.
+func (d detector) belongsToIptables(table, chain string) bool {
+	return !d.isLoadedAtBoot(table, chain) && (chain == "INPUT" || chain == "OUTPUT") && (table == "ip filter" || table == "ip6 filter")
+}
+
+// nftAdvice returns the commands that apply rules, which are nft's own commands. If nftables.service loads the table, they also add
+// the rules to its file.
+func (d detector) nftAdvice(table, chain string, rules []string) (lines []string) {
 	switch {
 	case len(rules) == 0:
 		return nil
-	case isInFile: // the file may lack its last newline
+	case d.isLoadedAtBoot(table, chain): // the file may lack its last newline
 		return []string{`printf '\n%s\n' ` + remedy.Quote(strings.Join(rules, "; ")) + " | tee -a /etc/nftables.conf | nft -f -"}
 	}
 	for _, rule := range rules {

@@ -27,6 +27,8 @@ type Other struct {
 	BlockedPorts []uint16
 	// BlocksHeartbeat is set if this firewall is known to block UDP from a member to the API port.
 	BlocksHeartbeat bool
+	// Outgoing is set if BlockedPorts are those of the other members, which this host may not connect to.
+	Outgoing bool
 	// Advice holds the remedy, with one exact command per line.
 	Advice string
 
@@ -63,7 +65,7 @@ func identifyOthers(found foreignRuleset, p Policy, localAddr netip.Addr, root s
 	add := func(o Other) {
 		slices.Sort(o.BlockedPorts)
 		o.BlockedPorts = slices.Compact(o.BlockedPorts)
-		if i := slices.IndexFunc(others, func(a Other) bool { return a.Name == o.Name }); i >= 0 {
+		if i := slices.IndexFunc(others, func(a Other) bool { return a.Name == o.Name && a.Outgoing == o.Outgoing }); i >= 0 {
 			if len(others[i].BlockedPorts) == 0 && len(o.BlockedPorts) > 0 {
 				others[i].chain = o.chain
 			}
@@ -77,6 +79,12 @@ func identifyOthers(found foreignRuleset, p Policy, localAddr netip.Addr, root s
 		if strings.HasPrefix(c.name, "DOCKER") {
 			add(Other{Name: "docker", Description: "docker publishes container ports: that traffic is forwarded, " +
 				"and pgha's firewall only filters traffic to the host itself"})
+		}
+		if c.outgoing {
+			if blocked := h.blockedDestinations(c); len(blocked) > 0 {
+				description := fmt.Sprintf("chain %s in table %s drops this host's packets to other nodes", c.name, c.table)
+				add(Other{Name: h.owner(c, found), Description: description, BlockedPorts: blocked, Outgoing: true, chain: c.name})
+			}
 		}
 		if !c.base {
 			continue

@@ -274,3 +274,38 @@ func TestDetectOthers(t *testing.T) {
 		})
 	}
 }
+
+func TestOutgoingRules(t *testing.T) {
+	p := Policy{Mode: ModePorts, Ports: Ports{EtcdPeer: 2380, API: 8432, Postgres: 5442}, Members: addrs("10.0.0.10", "10.0.0.11", "10.0.0.12")}
+	for rules, want := range map[string][]uint16{
+		"policy accept": nil,
+		"policy drop; oif lo accept; ct state established accept; tcp dport { 53, 443 } accept": {2380, 5442, 8432},
+		"policy drop; ip daddr 10.0.0.0/24 accept":                                              nil,
+		"policy drop; meta skuid 0 accept":                                                      nil,
+		"policy drop; tcp dport { 2380, 8432 } accept; ip daddr 10.0.0.11 accept":               nil,
+		"ip daddr 10.0.0.12 drop":                                                               {2380, 8432},
+		"ip daddr 192.0.2.7 drop":                                                               nil,
+		"tcp dport 5442 reject":                                                                 {5442},
+	} {
+		ns := newNS(t)
+		nft(t, ns, "table inet own { chain out { type filter hook output priority 0; "+rules+"; }\n}", "-f", "-")
+		detect := func() (found Other) {
+			others, err := DetectOthers(t.Context(), p, p.Members[0], InNetNS(int(ns)))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if i := slices.IndexFunc(others, func(o Other) bool { return o.Outgoing }); i >= 0 {
+				return others[i]
+			}
+			return found
+		}
+		found := detect()
+		if !slices.Equal(found.BlockedPorts, want) {
+			t.Errorf("%s: blocks %v, want %v", rules, found.BlockedPorts, want)
+		}
+		nft(t, ns, strings.ReplaceAll(found.Advice, "nft ", "")+"\n", "-f", "-")
+		if found := detect(); found.Outgoing {
+			t.Errorf("%s: still blocks %v after the advice", rules, found.BlockedPorts)
+		}
+	}
+}

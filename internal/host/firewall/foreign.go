@@ -30,11 +30,12 @@ type foreignTable struct {
 	sets   map[string]foreignSet
 }
 
-// foreignChain is a chain of another program. Inbound packets enter at base chains.
+// foreignChain is a chain of another program. Packets enter at base chains.
 type foreignChain struct {
 	table       *foreignTable
 	name        string
 	base        bool
+	outgoing    bool // a base chain for the packets that this host sends
 	defaultDrop bool
 }
 
@@ -90,10 +91,13 @@ func readForeign(conn *nftables.Conn, members []netip.Addr) (foreignRuleset, err
 			return f, fmt.Errorf("list rules of chain %s of table %s: %w", c.Name, t, err)
 		}
 		t.rules[c.Name] = rules
+		filters := func(hook *nftables.ChainHook) bool {
+			return c.Hooknum != nil && *c.Hooknum == *hook && (c.Type == nftables.ChainTypeFilter || c.Type == "")
+		}
 		f.chains = append(f.chains, foreignChain{
 			table: t, name: c.Name,
-			base: c.Hooknum != nil && (c.Type == nftables.ChainTypeFilter || c.Type == "") &&
-				(*c.Hooknum == *nftables.ChainHookInput || *c.Hooknum == *nftables.ChainHookPrerouting),
+			base:        filters(nftables.ChainHookInput) || filters(nftables.ChainHookPrerouting),
+			outgoing:    filters(nftables.ChainHookOutput),
 			defaultDrop: c.Policy != nil && *c.Policy == nftables.ChainPolicyDrop,
 		})
 	}
@@ -141,6 +145,8 @@ type packet struct {
 	from   netip.Addr // zero means any source
 	udp    bool
 	marked bool // has AdmittedMark
+	// outgoing reverses the direction: this host sends the packet to the address in from.
+	outgoing bool
 }
 
 func (p packet) protocol() []byte {
@@ -290,6 +296,9 @@ func (p packet) meta(key expr.MetaKey) []byte {
 
 func (t *foreignTable) payload(e *expr.Payload, p packet) []byte {
 	f := familyOf(p.from.Is6())
+	if p.outgoing {
+		f.offset += f.length // the destination follows the source
+	}
 	switch {
 	case e.Base == expr.PayloadBaseTransportHeader && e.Offset == 2 && e.Len == 2:
 		return binary.BigEndian.AppendUint16(nil, p.port)
@@ -323,8 +332,7 @@ func (p packet) evalCmp(metaKey expr.MetaKey, value []byte, e *expr.Cmp) (matche
 	switch {
 	case value != nil && len(value) == len(e.Data):
 		c = bytes.Compare(value, e.Data)
-	case metaKey == expr.MetaKeyIIF && len(e.Data) == 4 && binaryutil.NativeEndian.Uint32(e.Data) == 1, // index 1 is lo
-		metaKey == expr.MetaKeyIIFNAME && bytes.Equal(bytes.TrimRight(e.Data, "\x00"), []byte("lo")):
+	case namesLoopback(metaKey, e.Data):
 		if p.from != localhost {
 			c = 1
 		}
@@ -348,6 +356,17 @@ func (p packet) evalCmp(metaKey expr.MetaKey, value []byte, e *expr.Cmp) (matche
 		return c >= 0, true
 	}
 	return false, false
+}
+
+// namesLoopback reports whether a comparison is with the interface lo, whose index is 1.
+func namesLoopback(key expr.MetaKey, data []byte) bool {
+	switch key {
+	case expr.MetaKeyIIF, expr.MetaKeyOIF:
+		return len(data) == 4 && binaryutil.NativeEndian.Uint32(data) == 1
+	case expr.MetaKeyIIFNAME, expr.MetaKeyOIFNAME:
+		return string(bytes.TrimRight(data, "\x00")) == "lo"
+	}
+	return false
 }
 
 func evalRange(value []byte, e *expr.Range) (matches, known bool) {

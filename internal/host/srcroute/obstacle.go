@@ -1,6 +1,7 @@
 package srcroute
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -21,8 +22,8 @@ var discardingRoutes = map[int]string{unix.RTN_BLACKHOLE: "blackhole", unix.RTN_
 const untilReboot = "correct the host's network configuration too, or a reboot may undo this repair"
 
 // FindObstacle returns the interface or route that keeps this host from sending to one of the peers, with the command that repairs it
-// until the next boot. It returns nil if it knows none.
-func FindObstacle(own netip.Addr, peers []netip.Addr) error {
+// until the next boot. It returns nil if it knows none. Each peer has a port that answers if that host runs.
+func FindObstacle(ctx context.Context, own netip.Addr, peers []netip.AddrPort) error {
 	link, network, found := findInterface(own)
 	if !found {
 		return nil // other components report a missing address
@@ -33,9 +34,13 @@ func FindObstacle(own netip.Addr, peers []netip.Addr) error {
 		return remedy.With(cause, "ip link set dev "+name+" up")
 	}
 	var routes []string
-	for _, peer := range peers {
-		_, err := netlink.RouteGet(peer.AsSlice())
+	for _, endpoint := range peers {
+		peer := endpoint.Addr()
+		chosen, err := netlink.RouteGet(peer.AsSlice())
 		if err == nil {
+			if len(chosen) > 0 && network.Contains(peer) && isDetour(ctx, chosen[0], link, endpoint) {
+				return describeDetour(chosen[0], link, peer, peers, network)
+			}
 			continue
 		}
 		if route := findDiscardingRoute(peer); route != "" {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"syscall"
 
+	"pgha/internal/base/fsx"
 	"pgha/internal/base/remedy"
 	"pgha/internal/model/cluster"
 )
@@ -33,9 +34,22 @@ func isPrivateFile(st fs.FileInfo) bool {
 	return ok && int(sys.Uid) == os.Geteuid() && st.Mode().IsRegular() && st.Mode().Perm()&0o077 == 0
 }
 
-// UpdateSpare copies a file that was just written to its spare, if the node has spares. It does not sync, because some files change
-// every few seconds. The check of the next start replaces a spare that a failure or a power cut has left behind.
+// UpdateSpare copies a file that was just written to its spare, if the node has spares. After a failure it deletes the spare, because
+// an outdated one could bring back an old generation or an exposed key. The check of the next start makes a new one.
 func (p Paths) UpdateSpare(path string) {
+	data, err := os.ReadFile(path)
+	if err == nil {
+		err = fsx.WriteFile(p.SpareOf(path), data, 0o600, fsx.KeepOwner, fsx.KeepOwner)
+	}
+	if err != nil {
+		_ = os.Remove(p.SpareOf(path)) // there may be none
+	}
+}
+
+// UpdateSpareOfMarks is like [Paths.UpdateSpare], but does not sync, because the marks change every few seconds. An outdated spare can
+// only take the node out of service.
+func (p Paths) UpdateSpareOfMarks() {
+	path := p.Marks()
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return

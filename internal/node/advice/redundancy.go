@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"pgha/api"
+	"pgha/internal/model/config"
 	"pgha/internal/node/datasafety"
 	"pgha/internal/pg/patroni"
 )
@@ -59,7 +60,7 @@ func ForMember(f Facts, m api.MemberStatus) api.NextSteps {
 		text := fmt.Sprintf("keep %s running, and save the rows that %s lacks from it: pgha help kept-data", m.Name, f.Primary)
 		return api.NextSteps{{Action: api.StepRepairHost, Node: f.Primary, Text: text}}
 	case m.OutOfService != "":
-		step := run(m.Name, "pgha reset --force")
+		step := run(m.Name, config.RejoinCommand)
 		step.Text = fmt.Sprintf("%s must join again with pgha member replace %[1]s on %s; first move its data aside, on %[1]s: %[3]s",
 			m.Name, f.Primary, step.Command)
 		return unlessLastIntactCopy(f, m, step)

@@ -220,7 +220,7 @@ func (m *Monitor) advanceMark() error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	defer m.n.Paths.UpdateSpare(m.n.Paths.Marks()) // before a peer can see the mark
+	defer m.n.Paths.UpdateSpareOfMarks() // before a peer can see the mark
 	if m.runStarted {
 		return m.marks.increment(m.n.Paths.Marks())
 	}

@@ -37,7 +37,7 @@ func TestKillAllIn(t *testing.T) {
 
 func TestRunLimitsOutput(t *testing.T) {
 	out, err := Tools{BinDir: "/bin", Command: exec.CommandContext}.Run(t.Context(), "sh", "-c", "seq 700000; echo cause >&2; exit 3")
-	if len(out.Stdout) != 4<<20 || err == nil || len(err.Error()) > 500 || !strings.HasSuffix(err.Error(), "cause") {
+	if len(out.Stdout) != 4<<20 || err == nil || len(err.Error()) > 200 || !strings.HasSuffix(err.Error(), "cause") {
 		t.Errorf("%d bytes, error %.300v", len(out.Stdout), err)
 	}
 }

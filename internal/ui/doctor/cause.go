@@ -8,6 +8,7 @@ import (
 
 	"pgha/internal/base/apt"
 	"pgha/internal/base/remedy"
+	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 )
 
@@ -15,7 +16,8 @@ import (
 const causeTimeout = 6 * time.Second
 
 // FindCause returns why the programs of this node cannot start, with a command ([remedy.Split]), or nil if it finds no cause. It needs
-// no daemon. Taken ports, other firewalls, the address and the disks have conditions of their own, which doctor's checks show.
+// no daemon. Taken ports, other firewalls, the address and failed disks have conditions of their own, which doctor's checks show. The
+// result is [context.DeadlineExceeded] if the search has not finished.
 //
 // symptoms is the output of whatever has failed. Other users can forge it, so it only says where to look.
 func FindCause(ctx context.Context, p config.Paths, symptoms string) (cause error) {
@@ -23,11 +25,12 @@ func FindCause(ctx context.Context, p config.Paths, symptoms string) (cause erro
 	if err != nil || s.cfgErr != nil {
 		return nil // the check of the node's files reports this
 	}
+	cause = context.DeadlineExceeded
 	search := func(ctx context.Context, s *localNode) (applyFunc, error) {
 		found := searchHost(ctx, s.cfg, p, symptoms)
 		return func(*Facts) { cause = found }, nil
 	}
-	collectSources(ctx, s, []source{{srcPrograms, true, causeTimeout, search}})
+	collectSources(ctx, s, []source{{srcPrograms, false, causeTimeout, search}})
 	return cause
 }
 
@@ -36,10 +39,21 @@ func searchHost(ctx context.Context, cfg config.File, p config.Paths, symptoms s
 	if lo, err := net.InterfaceByName("lo"); err == nil && lo.Flags&net.FlagUp == 0 {
 		return remedy.With(errors.New("the loopback interface lo is down, so local connections fail"), "ip link set lo up")
 	}
-	if err := checkReach(cfg, p); err != nil {
+	if symptoms != "" {
+		if err := checkDisks(ctx, cfg, p); err != nil {
+			return err
+		}
+	}
+	if cfg.Role != cluster.RoleData {
+		return nil
+	}
+	if err := checkReach(cfg, p, symptoms); err != nil {
 		return err
 	}
 	if err := checkPython(ctx); err != nil {
+		return err
+	}
+	if err := checkOpenSSL(ctx, symptoms); err != nil {
 		return err
 	}
 	var loadErr error

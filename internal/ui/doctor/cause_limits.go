@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"pgha/internal/base/fsx"
 	"pgha/internal/base/remedy"
 	"pgha/internal/model/config"
 	"pgha/systemd"
@@ -77,13 +78,13 @@ func isTooLow(name, value string) bool {
 // isBlockedPath reports whether a sandbox setting takes a path away that the node needs.
 func isBlockedPath(name, listed string, cfg config.File, p config.Paths) bool {
 	isWritten := slices.ContainsFunc([]string{p.Lib, p.Log, p.Run, cfg.Postgres.DataDir, "/dev/shm"},
-		func(dir string) bool { return dir != "" && isWithin(dir, listed) })
+		func(dir string) bool { return dir != "" && fsx.IsWithin(dir, listed) })
 	switch name {
 	case "ReadOnlyPaths":
 		return isWritten
 	case "InaccessiblePaths":
 		return isWritten || slices.ContainsFunc([]string{cfg.Postgres.BinDir, cfg.Postgres.DataDir, "/usr/share/postgresql", debianModules},
-			func(dir string) bool { return dir != "" && (isWithin(listed, dir) || isWithin(dir, listed)) })
+			func(dir string) bool { return dir != "" && (fsx.IsWithin(listed, dir) || fsx.IsWithin(dir, listed)) })
 	}
 	return false
 }

@@ -20,6 +20,7 @@ const dpkgDir = "/var/lib/dpkg"
 var (
 	namedPath    = regexp.MustCompile(`(?:^|[\s"'(=])(?:/usr)?(/(?:lib|s?bin|share)/[\w./+-]*\w)`)
 	namedLibrary = regexp.MustCompile(`\blib[\w.+-]+\.so(?:\.\d+)*`)
+	namedPlugin  = regexp.MustCompile(`"\$libdir/(\w+)"`)
 	namedModule  = regexp.MustCompile(`No module named '([\w.]+)'`)
 	namedZone    = regexp.MustCompile(`"(?:log_timezone|timezone_abbreviations)": "([\w/+-]+)"`)
 )
@@ -33,6 +34,9 @@ func namedFiles(text string) map[string][]string {
 	}
 	for _, name := range namedLibrary.FindAllString(text, -1) {
 		add("/" + name)
+	}
+	for _, m := range namedPlugin.FindAllStringSubmatch(text, -1) {
+		add("/lib/" + m[1] + ".so")
 	}
 	for _, m := range namedModule.FindAllStringSubmatch(text, -1) {
 		module := "/" + strings.ReplaceAll(m[1], ".", "/")

@@ -3,19 +3,24 @@ package doctor
 import (
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 
+	"pgha/internal/base/fsx"
 	"pgha/internal/base/remedy"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/patroni"
 )
 
+// sharedPath matches the paths below which every user may read everything.
+var sharedPath = regexp.MustCompile(`/usr/(?:lib/python3[.\d]*|lib/postgresql|share/postgresql|share/zoneinfo)(?:/\w[\w.+-]*)*`)
+
 // checkReach returns the first directory that keeps postgres from its programs or files. The daemon repairs pgha's own directories.
-func checkReach(cfg config.File, p config.Paths) error {
+func checkReach(cfg config.File, p config.Paths, symptoms string) error {
 	user, exists := lookupUser(patroni.OSUser)
 	if !exists {
 		return nil
@@ -28,8 +33,11 @@ func checkReach(cfg config.File, p config.Paths) error {
 		found, _ := filepath.Glob(pattern) // a malformed pattern finds nothing
 		dirs = append(dirs, found...)
 	}
-	if !isWithin(p.Lib, cfg.Postgres.DataDir) {
+	if !fsx.IsWithin(p.Lib, cfg.Postgres.DataDir) {
 		dirs = append(dirs, filepath.Dir(cfg.Postgres.DataDir))
+	}
+	for _, path := range sharedPath.FindAllString(symptoms, -1) {
+		dirs = append(dirs, filepath.Clean(path))
 	}
 	for _, dir := range dirs {
 		if err := checkWay("/", dir, user); err != nil {
@@ -46,16 +54,18 @@ func checkWay(root, dir string, user syscall.Credential) error {
 	for name := range strings.SplitSeq(dir, "/") {
 		path = filepath.Join(path, name)
 		var st unix.Stat_t
-		if unix.Stat(path, &st) != nil {
+		if unix.Stat(path, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFDIR {
 			return nil
 		}
 		if who := findDeniedClass(st, user); who != "" && !hasACL(path) {
-			access := "+x"
-			if isWithin("/usr", path) { // Python and PostgreSQL list their directories
-				access = "+rx"
+			change := who + "+x"
+			if sharedPath.FindString(path) == path { // the directories below are probably closed too
+				change = "-R " + who + "+rX"
+			} else if fsx.IsWithin("/usr", path) { // Python and PostgreSQL list their directories
+				change = who + "+rx"
 			}
 			cause := fmt.Errorf("the user postgres cannot enter %s, which has mode %04o", path, st.Mode&0o7777)
-			return remedy.With(cause, "chmod "+who+access+" "+remedy.Quote(path))
+			return remedy.With(cause, "chmod "+change+" "+remedy.Quote(path))
 		}
 		if st.Uid != 0 || st.Mode&0o002 != 0 || st.Mode&0o020 != 0 && isInGroup(user, st.Gid) {
 			return nil
@@ -86,10 +96,4 @@ func isInGroup(user syscall.Credential, gid uint32) bool {
 func hasACL(path string) bool {
 	size, err := unix.Getxattr(path, "system.posix_acl_access", nil)
 	return err == nil && size > 0
-}
-
-// isWithin reports whether path is dir or lies below it.
-func isWithin(dir, path string) bool {
-	relative, err := filepath.Rel(dir, path)
-	return err == nil && filepath.IsLocal(relative)
 }

@@ -85,18 +85,16 @@ func (n *localNode) packages() map[string]string {
 }
 
 func readPrograms(ctx context.Context, s *localNode) (applyFunc, error) {
-	applyFiles, err := readProgramFiles(ctx, s)
-	if err != nil {
-		return nil, err
+	if s.cfgErr != nil {
+		return nil, errors.New("pgha.yml, which has the paths of the binaries, cannot be read")
 	}
 	names := s.packages()
 	known, err := queryPackages(ctx, slices.Collect(maps.Values(names)))
 	if err != nil {
 		return nil, err
 	}
-	var files Facts
-	applyFiles(&files)
-	p := files.Programs
+	p := inspectInstallation(s.cfg)
+	p.findHolds(ctx)
 	p.Versions, p.NoOldZones = map[string]string{}, apt.NeedsLegacyZones()
 	for component, name := range names {
 		p.Versions[component] = known[name].version // pgBackRest may be absent while backups are off

@@ -7,10 +7,9 @@ import (
 	"os"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"pgha/internal/base/apt"
 	"pgha/internal/base/diskcheck"
+	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/poll"
@@ -68,7 +67,9 @@ func DiagnoseDaemon(ctx context.Context, p config.Paths, checkStart func(config.
 	f.exit = readLastExit(p, f.state.CreatedAt)
 	f.exit.Command = apt.MakeRunnable(f.exit.Command)
 	// A missing package also fails the other check, which has no remedy for it.
-	f.startErr = cmp.Or(FindCause(ctx, p, f.exit.Cause), f.startErr)
+	if cause := FindCause(ctx, p, f.exit.Cause); cause != nil && !errors.Is(cause, context.DeadlineExceeded) {
+		f.startErr = cause
+	}
 	f.restriction = FindRestriction(p)
 	f.immutable = findImmutable(p.Lib, p.Etcd(), p.Run)
 	if free, _, err := host.DiskFree(p.Lib); err == nil && free < minFreeBytes {
@@ -126,8 +127,7 @@ func describePostgres(dir string) string {
 // findImmutable returns the first directory that not even root can change, or "".
 func findImmutable(dirs ...string) string {
 	for _, dir := range dirs {
-		var info unix.Statx_t
-		if unix.Statx(unix.AT_FDCWD, dir, 0, 0, &info) == nil && info.Attributes&unix.STATX_ATTR_IMMUTABLE != 0 {
+		if fsx.IsImmutable(dir + "/") {
 			return dir
 		}
 	}

@@ -34,16 +34,6 @@ func decidePrograms(p Programs) verdict {
 	return critical(message, command+strings.Join(p.Missing, " ")).onNode()
 }
 
-// readProgramFiles is the part of readPrograms that finds unusable programs. It runs no program unless it finds one.
-func readProgramFiles(ctx context.Context, s *localNode) (applyFunc, error) {
-	if s.cfgErr != nil {
-		return nil, errors.New("pgha.yml, which has the paths of the binaries, cannot be read")
-	}
-	p := inspectInstallation(s.cfg)
-	p.findHolds(ctx)
-	return func(f *Facts) { f.Programs = p }, nil
-}
-
 // inspectInstallation checks the programs of a data node and their users.
 func inspectInstallation(cfg config.File) Programs {
 	p := inspectPrograms("/", cfg)
