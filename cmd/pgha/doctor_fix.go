@@ -73,6 +73,7 @@ func fixHost(c *cli.Context, in fixInput) (fixed bool, err error) {
 			return true, err
 		}
 	}
+	fmt.Fprintln(os.Stderr, "The repairs are done. Checking again.")
 	awaitRepairedNode(c.Context, in.paths)
 	return true, nil
 }
@@ -136,8 +137,8 @@ func awaitRepairedNode(ctx context.Context, paths config.Paths) {
 		if err != nil {
 			return errors.Is(err, api.ErrNotRunning)
 		}
-		hasOldCause := s.Conditions.On(state.Node).Has(api.CodeProcessStart)
-		return s.Waiting == "" && s.Health != api.Unknown && !hasOldCause && !slices.ContainsFunc(s.Members, isStarting)
+		passing := s.Conditions.On(state.Node).With(api.CodeProcessStart, api.CodeReplicaNotStreaming, api.CodeReplicaNotInSync)
+		return s.Waiting == "" && s.Health != api.Unknown && len(passing) == 0 && !slices.ContainsFunc(s.Members, isStarting)
 	})
 }
 

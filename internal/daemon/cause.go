@@ -23,8 +23,8 @@ const (
 	causeInterval, repairInterval = 10 * time.Second, 2 * time.Second
 	// recentExit is how long the output of a program that keeps exiting counts as a symptom.
 	recentExit = 30 * time.Second
-	// subjectPrograms labels the condition with doctor's cause. An upgrade only reveals it.
-	subjectPrograms = "programs"
+	// subjectCause labels the condition with doctor's cause. An upgrade only reveals it.
+	subjectCause = "cause"
 )
 
 // causeJob asks find for the cause while isFailing, and until that cause is gone. It also asks once after the daemon's start, because
@@ -47,7 +47,7 @@ func causeJob(n *node.Node, isFailing func() bool, startFailure func() string, f
 				return nil // an unfinished search refutes no known cause
 			}
 			isCleared.Store(cause == nil)
-			n.RecordCondition(api.Condition{Code: api.CodeProcessStart, Subject: subjectPrograms}, cause)
+			n.RecordCondition(api.Condition{Code: api.CodeProcessStart, Subject: subjectCause}, cause)
 			return nil
 		},
 	}
@@ -100,7 +100,7 @@ func (d *Daemon) symptoms() string {
 		}
 	}
 	for _, c := range d.Conditions() {
-		if c.Subject != subjectPrograms {
+		if c.Subject != subjectCause {
 			lines = append(lines, c.Message)
 		}
 	}

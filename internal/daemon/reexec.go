@@ -9,6 +9,7 @@ import (
 	"pgha/api"
 	"pgha/internal/daemon/databases"
 	"pgha/internal/daemon/floating"
+	"pgha/internal/daemon/hostfirewall"
 	"pgha/internal/daemon/startcheck"
 	"pgha/internal/ops/upgrade"
 	"pgha/systemd"
@@ -35,7 +36,7 @@ func (d *Daemon) upgradeDeps() upgrade.Deps {
 			return d.lastReconcile
 		},
 		HostProblems: func() []string {
-			keys := append([]string{"other firewall", "source address", subjectPrograms, api.CodePrimaryPath.Label()},
+			keys := append([]string{"other firewall", "source address", hostfirewall.NetworkProblem, subjectCause, api.CodePrimaryPath.Label()},
 				floating.HostProblems...)
 			keys = append(keys, databases.SlotProblems...)
 			keys = append(keys, databases.LockoutProblem)

@@ -156,6 +156,9 @@ func explainStartFailure(reason, dataDir, autoConf string, packages map[string]s
 	if fault := noSysVSegment.FindString(reason); fault != "" {
 		return repairedBy("the kernel's limits of shared memory are too low ("+fault+"); raise them in /etc/sysctl.d too", raiseSysVLimits)
 	}
+	if command := emptyDirsCommand(dataDir); command != "" && strings.Contains(reason, "No such file or directory") {
+		return repairedBy("the empty directories in "+dataDir+" were deleted ("+reason+")", command)
+	}
 	if m := missingDir.FindStringSubmatch(reason); m != nil {
 		if command := createCommand(inDataDir(dataDir, m[1])); command != "" {
 			return repairedBy(m[0], command)

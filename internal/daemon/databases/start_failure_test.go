@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -157,5 +158,25 @@ func TestRootCreatesNoSystemDirectory(t *testing.T) {
 		if got := createCommand(path); got != want {
 			t.Errorf("%s: %q, want %q", path, got, want)
 		}
+	}
+}
+
+func TestOnlyEmptyDirectoriesAreCreated(t *testing.T) {
+	data := t.TempDir()
+	for _, dir := range slices.Concat(scratchDirs, oftenEmptyDirs, []string{"global/pg_control", "pg_replslot/n2/state"}) {
+		must.Succeed(t, os.MkdirAll(filepath.Join(data, dir), 0o700))
+	}
+	remove := func(dirs ...string) {
+		for _, dir := range dirs {
+			_ = os.Remove(filepath.Join(data, dir)) // fails unless it is empty
+		}
+	}
+	remove("pg_twophase", "pg_notify")
+	if command := emptyDirsCommand(data); command != "" {
+		t.Errorf("pg_twophase may have held transactions: %s", command)
+	}
+	remove(slices.Concat(scratchDirs, oftenEmptyDirs)...)
+	if command := emptyDirsCommand(data); !strings.Contains(command, " pg_twophase") || strings.Contains(command, "pg_replslot") {
+		t.Errorf("without any empty directory: %q", command)
 	}
 }

@@ -424,7 +424,7 @@ type diskHoldObservation struct {
 // decideDiskHold decides whether Patroni must wait for free space, without which PostgreSQL exits after every start.
 func decideDiskHold(o diskHoldObservation) (bool, string) {
 	reason := fmt.Sprintf("waiting for disk space: PostgreSQL cannot run with %s left for its WAL; "+
-		"it starts automatically when %s are free",
+		"it starts automatically when %s are free, so enlarge the disk, or see what may be deleted: pgha help full-disk",
 		config.FormatBytes(o.free), config.FormatBytes(minFreeToResume))
 	staysDown := o.downFor >= diskHoldDelay || o.exits >= maxDiskExits
 	switch {

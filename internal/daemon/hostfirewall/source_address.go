@@ -15,6 +15,9 @@ import (
 // sourceCheckInterval is how long new connections may leave from an address that the host has just been given.
 const sourceCheckInterval = 2 * time.Second
 
+// NetworkProblem labels the condition of an interface or a route that cuts this host off. An upgrade only reveals it.
+const NetworkProblem = "network"
+
 // RouteFromOwnAddress makes all programs connect to present and former members from the address that those admit. It does not depend on
 // this node's firewall mode. While a member is silent, it also reports an interface or a route that explains that.
 func (f *Firewall) RouteFromOwnAddress(ctx context.Context) {
@@ -28,11 +31,13 @@ func (f *Firewall) RouteFromOwnAddress(ctx context.Context) {
 	if err != nil {
 		err = fmt.Errorf("%w; the other members accept only %s: add src %[2]s to this host's routes to them", err, own)
 	}
+	var obstacle error
 	if f.n.Peers.UnreachableCount() > 0 {
-		if obstacle := f.findObstacle(ctx); obstacle != nil {
-			f.n.RecordCondition(api.Condition{Code: api.CodeSourceAddress}.Involving(advice.InvolvesMembers), obstacle)
-			return
-		}
+		obstacle = f.findObstacle(ctx)
+	}
+	f.n.RecordCondition(api.Condition{Code: api.CodeSourceAddress, Subject: NetworkProblem}.Involving(advice.InvolvesMembers), obstacle)
+	if obstacle != nil {
+		err = nil // a consequence
 	}
 	f.n.ProblemContext(ctx, api.CodeSourceAddress, err)
 }

@@ -76,8 +76,14 @@ func (s server) describeConnections(ctx context.Context, used, slots int) (api.C
 	if idle*2 >= count {
 		sql := "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE state = 'idle' AND usename = " + quoteLiteral(user) +
 			" AND datname = " + quoteLiteral(database) + " AND " + activity.ExpendableSQL
-		remedy = "shrink that application's pools; to close its idle sessions now, which lose their settings and temporary tables: " +
-			"pgha psql --node " + s.node + " -c " + sqladmin.QuoteReadably(sql)
+		action, command := "close its idle sessions now", "pgha psql --node "+s.node+" -c "+sqladmin.QuoteReadably(sql)
+		// A pool would take the slots again at once, and keep every other client out.
+		if limit := slots * 2 / 3; used*100 >= slots*api.ConnectionsCritical && count > limit {
+			alter := fmt.Sprintf("ALTER ROLE %s CONNECTION LIMIT %d", pgx.Identifier{user}.Sanitize(), limit)
+			action = fmt.Sprintf("limit the user to %d sessions from now on, and close its idle ones", limit)
+			command = sqladmin.PsqlCommand("postgres", alter) + " && " + command
+		}
+		remedy = "shrink that application's pools; to " + action + ", which lose their settings and temporary tables: " + command
 	}
 	message := fmt.Sprintf("%d of %d connection slots are in use; user %q has %d in database %q, %d of them idle",
 		used, slots, user, count, database, idle)

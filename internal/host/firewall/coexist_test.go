@@ -284,6 +284,8 @@ func TestOutgoingRules(t *testing.T) {
 		"policy drop; meta skuid 0 accept":                                                      nil,
 		"policy drop; tcp dport { 2380, 8432 } accept; ip daddr 10.0.0.11 accept":               nil,
 		"ip daddr 10.0.0.12 drop":                                                               {2380, 8432},
+		"policy drop; tcp sport 22 accept":                                                      {2380, 5442, 8432},
+		"policy drop; tcp sport 1024-65535 accept":                                              nil,
 		"ip daddr 192.0.2.7 drop":                                                               nil,
 		"tcp dport 5442 reject":                                                                 {5442},
 	} {

@@ -139,6 +139,9 @@ func (t *foreignTable) readSets(conn *nftables.Conn, nftTable *nftables.Table, m
 // localhost is the source of the local Patroni's connections to etcd.
 var localhost = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
+// ephemeralPort stands for the source port of a TCP connection. It is in Linux's default range.
+const ephemeralPort = 45000
+
 // packet is the first packet of a TCP connection, or a heartbeat, from another host or from loopback.
 type packet struct {
 	port   uint16
@@ -302,6 +305,8 @@ func (t *foreignTable) payload(e *expr.Payload, p packet) []byte {
 	switch {
 	case e.Base == expr.PayloadBaseTransportHeader && e.Offset == 2 && e.Len == 2:
 		return binary.BigEndian.AppendUint16(nil, p.port)
+	case e.Base == expr.PayloadBaseTransportHeader && e.Offset == 0 && e.Len == 2 && !p.udp:
+		return binary.BigEndian.AppendUint16(nil, ephemeralPort)
 	case e.Base == expr.PayloadBaseTransportHeader && e.Offset == 0 && e.Len == 4 && p.udp: // both ports, as in rules for DHCP
 		return bytes.Repeat(binary.BigEndian.AppendUint16(nil, p.port), 2)
 	case e.Base != expr.PayloadBaseNetworkHeader:
@@ -454,7 +459,11 @@ func evalXTMatch(e *expr.Match, p packet) (matches, known bool) {
 		if p.udp || in == (info.InvFlags&xt.TcpInvDestPorts != 0) {
 			return false, true
 		}
-		return true, info.SrcPorts == [2]uint16{0, 65535} && info.FlagsMask == 0 && info.Option == 0
+		in = info.SrcPorts[0] <= ephemeralPort && ephemeralPort <= info.SrcPorts[1]
+		if in == (info.InvFlags&xt.TcpInvSrcPorts != 0) {
+			return false, true
+		}
+		return true, info.FlagsMask == 0 && info.Option == 0
 	case *xt.ConntrackMtinfo1:
 		return evalConntrack(info.MatchFlags, info.InvertFlags, uint16(info.StateMask))
 	case *xt.ConntrackMtinfo2:

@@ -19,7 +19,7 @@ import (
 var discardingRoutes = map[int]string{unix.RTN_BLACKHOLE: "blackhole", unix.RTN_UNREACHABLE: "unreachable", unix.RTN_PROHIBIT: "prohibit"}
 
 // untilReboot ends each cause.
-const untilReboot = "correct the host's network configuration too, or a reboot may undo this repair"
+const untilReboot = "correct the host's network configuration; until the next boot, this repairs it"
 
 // FindObstacle returns the interface or route that keeps this host from sending to one of the peers, with the command that repairs it
 // until the next boot. It returns nil if it knows none. Each peer has a port that answers if that host runs.

@@ -54,7 +54,7 @@ func Causes(f Facts) (causes api.Conditions) {
 	// The remedies of Patroni and PostgreSQL come from their messages, which may blame an intact file that needs the damaged one.
 	causes = slices.DeleteFunc(causes, func(c api.Condition) bool {
 		return (c.Code == api.CodePatroniUnfit || c.Code == api.CodePostgresStopped) &&
-			slices.ContainsFunc(f.Reported.On(c.Node).With(api.CodeProcessStart), func(c api.Condition) bool { return c.Command != "" })
+			slices.ContainsFunc(f.Reported.On(c.Node).With(api.CodeProcessStart, api.CodeStartBlocked), hasCommand)
 	})
 	for _, code := range []api.Code{api.CodeDiskFailed, api.CodeDiskFull, api.CodePortTaken, api.CodePatroniUnfit, api.CodeProcessFailing} {
 		for _, c := range f.Reported.With(code) {
@@ -91,5 +91,7 @@ func explainsOutage(f Facts, c api.Condition) bool {
 	m := f.member(c.Node)
 	return BlocksMembers(c) || c.Code == api.CodeAddressLost || isDataNode(m) && m.Postgres == "" || m.EtcdAway == api.EtcdStopped
 }
+
+func hasCommand(c api.Condition) bool { return c.Command != "" }
 
 func isWait(step api.NextStep) bool { return step.Action == api.StepWait }

@@ -24,6 +24,7 @@ func isDataAtFault(m api.MemberStatus) bool {
 
 // needsOnlyRepair reports whether a known command lets PostgreSQL start with the data that the node has.
 func needsOnlyRepair(f Facts, m api.MemberStatus) bool {
-	causes := Causes(f).On(m.Name).With(api.CodeProcessStart, api.CodePortTaken, api.CodePatroniUnfit, api.CodePostgresStopped)
-	return failsToStart(m) && !isDataAtFault(m) && slices.ContainsFunc(causes, func(c api.Condition) bool { return c.Command != "" })
+	causes := Causes(f).On(m.Name).
+		With(api.CodeProcessStart, api.CodeStartBlocked, api.CodePortTaken, api.CodePatroniUnfit, api.CodePostgresStopped)
+	return failsToStart(m) && !isDataAtFault(m) && slices.ContainsFunc(causes, hasCommand)
 }

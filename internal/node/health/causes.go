@@ -21,6 +21,9 @@ var startSymptoms = []api.Code{
 	api.CodeHAProxyConfiguration, api.CodeHAProxyRouting,
 }
 
+// closedDataSymptoms follow from a data directory that PostgreSQL's user cannot read. Each has a remedy of its own.
+var closedDataSymptoms = []api.Code{api.CodePostgresStopped, api.CodeProcessFailing, api.CodeDataDirectory}
+
 // putCausesFirst returns the verdict's lines. They begin with the causes among the next steps, and omit the symptoms of those.
 func putCausesFirst(o observation, v verdict) (lines []string) {
 	var symptoms []string
@@ -32,6 +35,8 @@ func putCausesFirst(o observation, v verdict) (lines []string) {
 		switch {
 		case c.Code == api.CodePortTaken, c.Code == api.CodeProcessStart, c.Code == api.CodePatroniUnfit:
 			symptoms = append(symptoms, v.conditions.On(c.Node).With(startSymptoms...).Lines()...)
+		case c.Code == api.CodeStartBlocked:
+			symptoms = append(symptoms, v.conditions.On(c.Node).With(closedDataSymptoms...).Lines()...)
 		case c.Node == o.self && (advice.BlocksMembers(c) || c.Code == api.CodeAddressLost):
 			symptoms = append(symptoms, v.conditions.On(c.Node).With(api.CodeEtcd, api.CodeQuorumWait, api.CodeClusterState).Lines()...)
 		}
@@ -41,6 +46,14 @@ func putCausesFirst(o observation, v verdict) (lines []string) {
 			if exit.Subject == "patroni" && slices.Contains(v.todo, unfit.String()) { // both quote the same error
 				symptoms = append(symptoms, exit.String())
 			}
+		}
+	}
+	for _, full := range v.conditions.With(api.CodeConnectionsExhausted) {
+		largestUser := v.conditions.On(full.Node).With(api.CodeConnectionsHigh).Lines()
+		if full.BlocksWrites && len(largestUser) > 0 && slices.Contains(v.todo, largestUser[0]) {
+			lines = append(lines, largestUser[0])
+			symptoms = append(symptoms, full.String())
+			symptoms = append(symptoms, v.conditions.With(api.CodeClientLogin).Lines()...)
 		}
 	}
 	for _, line := range v.todo {

@@ -65,6 +65,9 @@ func describeQuorumLoss(o observation, v verdict) verdict {
 	v.outage = api.CodeQuorumLost
 	v.text = fmt.Sprintf("%s: %d of %d voters are not a quorum, so clients cannot write",
 		strings.Join(append(describeUnreachable(down), describeEtcdOutages(o.members)...), " and "), votes, voters)
+	if len(down) > 0 && slices.ContainsFunc(o.reported.On(o.self), advice.BlocksMembers) {
+		v.text = "this host is cut off from " + api.AndList(down) + ": clients cannot write through it, but the others may still serve"
+	}
 	if len(down) > voters/2 {
 		v.durability = api.Promise{Mode: v.durability.Mode,
 			Text: "unknown: this node has no quorum, and " + api.AndList(down) + " may have gone on without it"}

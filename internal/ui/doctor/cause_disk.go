@@ -50,7 +50,8 @@ func checkDisks(ctx context.Context, cfg config.File, p config.Paths) error {
 		if syscall.Statfs(dir, &disk) != nil {
 			continue
 		}
-		lacksBytes := disk.Bavail*uint64(disk.Bsize) < needs[dir]
+		free := disk.Bavail * uint64(disk.Bsize)
+		lacksBytes := free < needs[dir]
 		lacksInodes := disk.Files > 0 && disk.Ffree < minFreeInodes
 		if !lacksBytes && !lacksInodes {
 			continue
@@ -59,7 +60,7 @@ func checkDisks(ctx context.Context, cfg config.File, p config.Paths) error {
 		found := findFillers(ctx, point, func(path string) bool { return isNeeded(path, point, cfg, p) })
 		switch {
 		case lacksBytes && found.bytes >= min(disk.Blocks*uint64(disk.Bsize)/fillerShare, minFillerBytes):
-			return found.blameFile(point)
+			return found.blameFile(point, needs[dir]-free)
 		case lacksInodes && found.count >= min(disk.Files/fillerShare, minFillerFiles):
 			return found.blameDirectory(point)
 		}
@@ -128,9 +129,10 @@ func findFillers(ctx context.Context, point string, isNeeded func(path string) b
 	return found
 }
 
-func (f fillers) blameFile(point string) error {
-	cause := fmt.Errorf("the disk %s is full, and %s has %s and is no part of the database; enlarge the disk, move that file to "+
-		"another one, or delete it if you do not need it", point, api.Printable(f.file), config.FormatBytes(f.bytes))
+func (f fillers) blameFile(point string, lacking uint64) error {
+	cause := fmt.Errorf("the disk %s is full, and needs %s more; %s has %s and is no part of the database; enlarge the disk, move "+
+		"that file to another one, or delete it if you do not need it",
+		point, config.FormatBytes(lacking), api.Printable(f.file), config.FormatBytes(f.bytes))
 	if strings.HasSuffix(f.file, ".log") || strings.HasPrefix(f.file, "/var/log/") { // deleting an open file frees nothing
 		return remedy.With(cause, asOwner(f.file, "cp -i /dev/null "+remedy.Quote(f.file)))
 	}

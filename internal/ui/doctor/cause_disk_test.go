@@ -41,7 +41,7 @@ func TestFillerIsDeletedOnlyAfterConfirmation(t *testing.T) {
 	}
 	must.Succeed(t, os.Symlink("old/large", filepath.Join(disk, "link")))
 	found := findFillers(t.Context(), disk, func(path string) bool { return isNeeded(path, disk, config.Default(), config.DefaultPaths()) })
-	for victim, cause := range map[string]error{"it's.sql": found.blameFile(disk), "spool/a": found.blameDirectory(disk)} {
+	for victim, cause := range map[string]error{"it's.sql": found.blameFile(disk, 1), "spool/a": found.blameDirectory(disk)} {
 		_, command := remedy.Split(cause)
 		for _, answer := range []string{"", "y\n"} {
 			shell := exec.CommandContext(t.Context(), "sh", "-c", command)

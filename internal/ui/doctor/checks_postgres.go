@@ -18,6 +18,7 @@ import (
 	"pgha/internal/pg/activity"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
+	"pgha/internal/pg/sqladmin"
 )
 
 const damageRemedy = "pgha recover data repairs the data from an intact node. Check for disk errors: journalctl -k. " +
@@ -165,8 +166,9 @@ var postgresChecks = []Check{
 	{
 		ID: "passwords", Group: "PostgreSQL", Subject: "passwords that cannot be used", needs: []string{srcPostgres}, dataOnly: true,
 		Impact: "An expired password is rejected. An md5 password works only with md5=on, and its stored hash is enough to log in.",
-		Remedy: "Set the password again: pgha user passwd NAME. Without md5 passwords, pgha config set md5=off.",
-		node:   decidePasswords,
+		Remedy: "Lift an expiry with the command shown. Set an md5 password again: pgha user passwd NAME. " +
+			"Without md5 passwords, pgha config set md5=off.",
+		node: decidePasswords,
 	},
 	{
 		ID: "roles", Group: "PostgreSQL", Subject: "the roles that pgha, replication and pg_rewind log in as",
@@ -381,15 +383,23 @@ func decidePasswords(_ *Observation, f *Facts) verdict {
 		return verdict{}
 	}
 	md5Allowed := slices.ContainsFunc(f.Postgres.HBA, func(l HBALine) bool { return l.Method == "md5" })
-	var lockedOut, weak []string
+	var expired, lockedOut, weak []string
 	for _, user := range f.Postgres.OldPasswords {
-		if md5Allowed && strings.HasSuffix(user, "(md5)") {
+		name, isExpired := strings.CutSuffix(user, " (expired)")
+		switch {
+		case isExpired:
+			expired = append(expired, name)
+		case md5Allowed:
 			weak = append(weak, user)
-		} else {
+		default:
 			lockedOut = append(lockedOut, user)
 		}
 	}
 	switch {
+	case len(expired) > 0: // a new password would not help, and would lock the application out
+		extend := "ALTER ROLE " + pgx.Identifier{expired[0]}.Sanitize() + " VALID UNTIL 'infinity'"
+		return warn("users cannot log in, because their passwords have expired: "+joinTruncated(expired),
+			"unless the account was closed on purpose: "+sqladmin.PsqlCommand("postgres", extend))
 	case len(lockedOut) > 0:
 		return warn("users cannot log in: "+joinTruncated(lockedOut), "pgha user passwd NAME, for each")
 	case len(weak) > 0:

@@ -245,6 +245,8 @@ var postgresCases = []checkCase{
 		Warning, "changed by hand", "pgha reload n2"},
 	{"passwords", "old", func(_ *Observation, n1, _ *Facts) { n1.Postgres.OldPasswords = []string{"app (md5)"} },
 		Warning, "app (md5)", "pgha user passwd"},
+	{"passwords", "expired", func(_ *Observation, n1, _ *Facts) { n1.Postgres.OldPasswords = []string{"app (expired)"} },
+		Warning, "have expired: app", "VALID UNTIL"},
 	{"passwords", "md5 let in", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.OldPasswords = []string{"app (md5)"}
 		n1.Postgres.HBA[len(n1.Postgres.HBA)-1].Method = "md5"

@@ -73,9 +73,8 @@ func (t *transcript) add(format string, args ...any) {
 // recoverCluster follows the advice until all nodes are healthy.
 func (o *operator) recoverCluster(ctx context.Context) error {
 	var current advice
-	var read time.Time
 	lastRun := map[string]time.Time{}
-	for deadline := time.Now().Add(o.patience); ctx.Err() == nil; poll.Sleep(ctx, 250*time.Millisecond) {
+	for deadline := time.Now().Add(o.patience); ctx.Err() == nil; poll.Sleep(ctx, time.Second) {
 		sick := o.findUnhealthy(ctx)
 		switch {
 		case sick == nil:
@@ -83,11 +82,8 @@ func (o *operator) recoverCluster(ctx context.Context) error {
 		case time.Now().After(deadline):
 			o.readText(ctx, sick)
 			return fmt.Errorf("%s is not healthy after %d commands, and its first step is %q", sick.Name(), o.commands, current.step.Text)
-		case time.Since(read) < time.Second: // the command costs much more than a request to the daemon
-			continue
 		}
 		next := o.ask(ctx, sick)
-		read = time.Now()
 		if next.key() != current.key() {
 			current = next
 			o.transcript.add("%s: first step %s %s: %s", next.asked.Name(), next.step.Action, next.step.Node, next.step.Text)
