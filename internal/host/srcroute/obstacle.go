@@ -36,11 +36,8 @@ func FindObstacle(ctx context.Context, own netip.Addr, peers []netip.AddrPort) e
 	var routes []string
 	for _, endpoint := range peers {
 		peer := endpoint.Addr()
-		chosen, err := netlink.RouteGet(peer.AsSlice())
+		_, err := netlink.RouteGet(peer.AsSlice())
 		if err == nil {
-			if len(chosen) > 0 && network.Contains(peer) && isDetour(ctx, chosen[0], link, endpoint) {
-				return describeDetour(chosen[0], link, peer, peers, network)
-			}
 			continue
 		}
 		if route := findDiscardingRoute(peer); route != "" {
@@ -55,7 +52,7 @@ func FindObstacle(ctx context.Context, own netip.Addr, peers []netip.AddrPort) e
 		}
 	}
 	if len(routes) == 0 {
-		return nil
+		return findMisroutedNeighbors(ctx, link, peers)
 	}
 	cause := fmt.Errorf("this host's routes discard packets to other nodes (%s); %s", strings.Join(routes, ", "), untilReboot)
 	return remedy.With(cause, "ip route del "+strings.Join(routes, " && ip route del "))

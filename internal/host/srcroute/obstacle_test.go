@@ -47,7 +47,8 @@ func TestObstacles(t *testing.T) {
 		{"ip link set lan down", "lan"},
 		{"ip route add blackhole 10.1.0.2", "blackhole"},
 		{"ip route del 10.1.0.0/24", "no route"},
-		{"ip route add 10.1.0.0/28 dev vpn", "the interface vpn"},
+		{"ip address flush dev lan; ip address add 10.1.0.1/32 dev lan; echo 2 >/proc/sys/net/ipv4/conf/lan/rp_filter", "netmask"},
+		{"ip address flush dev lan; ip address add 10.1.0.1/24 dev lan; ip route add 10.1.0.0/28 dev vpn", "the interface vpn"},
 		{"ip route replace 10.1.0.2 via 10.1.0.99 dev lan", "the gateway 10.1.0.99"},
 	} {
 		shell(c.fault)

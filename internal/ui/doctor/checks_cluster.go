@@ -207,8 +207,8 @@ func decideMembers(o *Observation) verdict {
 		case o.pathState(o.LocalNode, m.Name) == netpath.Open:
 			vs = append(vs, critical("pgha on "+m.Name+" accepts connections, but does not answer", "on "+m.Name+": pgha doctor"))
 		case hostUp:
-			vs = append(vs,
-				critical("pgha on "+m.Name+" does not answer, but its host is up", "on "+m.Name+": pgha status"))
+			const ifDamaged = "; if no pgha command runs there, replace that program with a copy of this host's"
+			vs = append(vs, critical("pgha on "+m.Name+" does not answer, but its host is up"+ifDamaged, "on "+m.Name+": pgha status"))
 		case !tried:
 			vs = append(vs, critical(m.Name+" does not answer", "check that the host is up, and run there: pgha status"))
 		default:

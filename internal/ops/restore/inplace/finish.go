@@ -79,7 +79,9 @@ func (s *stage) awaitReplicas(ctx context.Context, primary string) error {
 		}
 		waitCtx, cancel := context.WithTimeoutCause(ctx, replicaFollowTimeout, fmt.Errorf("not within %s", replicaFollowTimeout))
 		err := ops.Yielding(ctx, s.run, func() error {
-			return switchover.WaitFollowing(waitCtx, s.n, s.run, s.n.World().Settings.Async, m.Name, primary)
+			return ops.WhileCopying(waitCtx, s.n, s.run, []string{m.Name}, func(ctx context.Context) error {
+				return switchover.WaitFollowing(ctx, s.n, s.run, s.n.World().Settings.Async, m.Name, primary)
+			})
 		})
 		cancel()
 		if ctx.Err() != nil {
