@@ -70,6 +70,10 @@ func (s Status) WithFindings() Status {
 		s.Health = Degraded
 		s.Verdict += ", but the application needs attention"
 		s.ToDo = slices.Concat(findings.Lines(), s.ToDo) // the other lines are notes
+	case s.Health == Degraded && s.Conditions.Has(CodeConnectionsExhausted) && findings.Has(CodeConnectionsHigh):
+		largestUsers := findings.With(CodeConnectionsHigh).Lines() // they explain the refused clients, and have the command
+		others := slices.DeleteFunc(findings.Lines(), func(line string) bool { return slices.Contains(largestUsers, line) })
+		s.ToDo = slices.Concat(largestUsers, s.ToDo, others)
 	case s.Health == Healthy, s.Health == Degraded:
 		s.ToDo = slices.Concat(s.ToDo, findings.Lines())
 	}

@@ -115,7 +115,7 @@ func describeBlocker(others []firewall.Other, ports cluster.Ports) (api.Conditio
 		}
 		message := fmt.Sprintf("%s blocks the ports %s", o.Name, formatPorts(o.BlockedPorts))
 		if o.Outgoing {
-			message = fmt.Sprintf("%s blocks connections from this host to the ports %s of other nodes", o.Name, formatPorts(o.BlockedPorts))
+			message = fmt.Sprintf("%s blocks outgoing packets for the ports %s", o.Name, formatPorts(o.BlockedPorts))
 		}
 		command, isTemporary := o.Command()
 		switch {

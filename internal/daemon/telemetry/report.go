@@ -133,17 +133,21 @@ func (t *Telemetry) reportDataNode(ctx context.Context, r *api.Report) {
 	}
 }
 
-// describeFailure returns why a program keeps exiting, or "". Patroni needs seconds to fail, so it counts until it answers.
+// describeFailure returns why a program keeps exiting, or "". The failure lasts through the next attempt, so that the status does not
+// flicker. Patroni needs seconds to fail, so it counts until it answers.
 func describeFailure(st supervisor.Status, now time.Time) string {
 	if st.State == supervisor.Failed || st.State == supervisor.BackingOff {
 		return st.Reason
 	}
 	exit := st.LastExit
-	if st.Name != "patroni" || st.State != supervisor.Running && st.State != supervisor.Starting || exit == nil || st.Restarts < 2 {
+	if st.State != supervisor.Running && st.State != supervisor.Starting || exit == nil || st.Restarts < 2 {
 		return ""
 	}
-	answers := !st.Health.Checked.IsZero() && st.Health.Err == ""
-	if answers || exit.Code <= 0 || exit.Ran > programs.StartTimeout || now.Sub(exit.At) > programs.StartTimeout {
+	hasRecovered := now.Sub(st.Since) > time.Second
+	if st.Name == "patroni" {
+		hasRecovered = !st.Health.Checked.IsZero() && st.Health.Err == ""
+	}
+	if hasRecovered || exit.Code <= 0 || exit.Ran > programs.StartTimeout || now.Sub(exit.At) > programs.StartTimeout {
 		return ""
 	}
 	return exit.String()

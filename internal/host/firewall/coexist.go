@@ -27,7 +27,7 @@ type Other struct {
 	BlockedPorts []uint16
 	// BlocksHeartbeat is set if this firewall is known to block UDP from a member to the API port.
 	BlocksHeartbeat bool
-	// Outgoing is set if BlockedPorts are those of the other members, which this host may not connect to.
+	// Outgoing is set if the firewall drops what this host sends: connections to those ports of the members, or replies from its own.
 	Outgoing bool
 	// Advice holds the remedy, with one exact command per line.
 	Advice string
@@ -81,8 +81,8 @@ func identifyOthers(found foreignRuleset, p Policy, localAddr netip.Addr, root s
 				"and pgha's firewall only filters traffic to the host itself"})
 		}
 		if c.outgoing {
-			if blocked := h.blockedDestinations(c); len(blocked) > 0 {
-				description := fmt.Sprintf("chain %s in table %s drops this host's packets to other nodes", c.name, c.table)
+			if blocked := h.blockedOutgoing(c); len(blocked) > 0 {
+				description := fmt.Sprintf("chain %s in table %s drops packets that this host sends", c.name, c.table)
 				add(Other{Name: h.owner(c, found), Description: description, BlockedPorts: blocked, Outgoing: true, chain: c.name})
 			}
 		}

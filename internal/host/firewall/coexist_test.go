@@ -276,7 +276,8 @@ func TestDetectOthers(t *testing.T) {
 }
 
 func TestOutgoingRules(t *testing.T) {
-	p := Policy{Mode: ModePorts, Ports: Ports{EtcdPeer: 2380, API: 8432, Postgres: 5442}, Members: addrs("10.0.0.10", "10.0.0.11", "10.0.0.12")}
+	p := Policy{Mode: ModePorts, Ports: Ports{EtcdPeer: 2380, API: 8432, Postgres: 5442, ReadWrite: 5432}}
+	p.Members = addrs("10.0.0.10", "10.0.0.11", "10.0.0.12")
 	for rules, want := range map[string][]uint16{
 		"policy accept": nil,
 		"policy drop; oif lo accept; ct state established accept; tcp dport { 53, 443 } accept": {2380, 5442, 8432},
@@ -284,7 +285,8 @@ func TestOutgoingRules(t *testing.T) {
 		"policy drop; meta skuid 0 accept":                                                      nil,
 		"policy drop; tcp dport { 2380, 8432 } accept; ip daddr 10.0.0.11 accept":               nil,
 		"ip daddr 10.0.0.12 drop":                                                               {2380, 8432},
-		"policy drop; tcp sport 22 accept":                                                      {2380, 5442, 8432},
+		"policy drop; tcp sport 22 accept":                                                      {2380, 5432, 5442, 8432},
+		"policy drop; tcp dport { 2380, 5442, 8432 } accept":                                    {5432, 8432},
 		"policy drop; tcp sport 1024-65535 accept":                                              nil,
 		"ip daddr 192.0.2.7 drop":                                                               nil,
 		"tcp dport 5442 reject":                                                                 {5442},

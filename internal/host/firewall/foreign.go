@@ -150,6 +150,23 @@ type packet struct {
 	marked bool // has AdmittedMark
 	// outgoing reverses the direction: this host sends the packet to the address in from.
 	outgoing bool
+	reply    bool // the packet answers a connection to port
+}
+
+// tcpPorts returns the source port and the destination port.
+func (p packet) tcpPorts() (source, destination uint16) {
+	if p.reply {
+		return p.port, ephemeralPort
+	}
+	return ephemeralPort, p.port
+}
+
+// state returns the packet's bit among the states of connection tracking.
+func (p packet) state() uint32 {
+	if p.reply {
+		return expr.CtStateBitESTABLISHED
+	}
+	return expr.CtStateBitNEW
 }
 
 func (p packet) protocol() []byte {
@@ -240,9 +257,9 @@ func (t *foreignTable) evalRule(exprs []expr.Any, p packet) (certain bool, verdi
 			metaKey, value = 0, nil
 			switch e.Key {
 			case expr.CtKeySTATE:
-				value = binaryutil.NativeEndian.PutUint32(expr.CtStateBitNEW)
+				value = binaryutil.NativeEndian.PutUint32(p.state())
 			case expr.CtKeySTATUS:
-				matches = false // the first packet has no status bits
+				matches, known = false, !p.reply // the first packet has no status bits
 			}
 		case *expr.Bitwise:
 			metaKey, value = 0, evalBitwise(value, e)
@@ -302,11 +319,11 @@ func (t *foreignTable) payload(e *expr.Payload, p packet) []byte {
 	if p.outgoing {
 		f.offset += f.length // the destination follows the source
 	}
-	switch {
+	switch source, destination := p.tcpPorts(); {
 	case e.Base == expr.PayloadBaseTransportHeader && e.Offset == 2 && e.Len == 2:
-		return binary.BigEndian.AppendUint16(nil, p.port)
+		return binary.BigEndian.AppendUint16(nil, destination)
 	case e.Base == expr.PayloadBaseTransportHeader && e.Offset == 0 && e.Len == 2 && !p.udp:
-		return binary.BigEndian.AppendUint16(nil, ephemeralPort)
+		return binary.BigEndian.AppendUint16(nil, source)
 	case e.Base == expr.PayloadBaseTransportHeader && e.Offset == 0 && e.Len == 4 && p.udp: // both ports, as in rules for DHCP
 		return bytes.Repeat(binary.BigEndian.AppendUint16(nil, p.port), 2)
 	case e.Base != expr.PayloadBaseNetworkHeader:
@@ -444,7 +461,7 @@ func (s foreignSet) contains(key []byte) bool {
 
 // evalXTMatch evaluates an iptables match extension.
 func evalXTMatch(e *expr.Match, p packet) (matches, known bool) {
-	port := p.port
+	source, port := p.tcpPorts()
 	switch info := e.Info.(type) {
 	case *xt.Comment:
 		return true, true
@@ -459,17 +476,17 @@ func evalXTMatch(e *expr.Match, p packet) (matches, known bool) {
 		if p.udp || in == (info.InvFlags&xt.TcpInvDestPorts != 0) {
 			return false, true
 		}
-		in = info.SrcPorts[0] <= ephemeralPort && ephemeralPort <= info.SrcPorts[1]
+		in = info.SrcPorts[0] <= source && source <= info.SrcPorts[1]
 		if in == (info.InvFlags&xt.TcpInvSrcPorts != 0) {
 			return false, true
 		}
 		return true, info.FlagsMask == 0 && info.Option == 0
 	case *xt.ConntrackMtinfo1:
-		return evalConntrack(info.MatchFlags, info.InvertFlags, uint16(info.StateMask))
+		return p.evalConntrack(info.MatchFlags, info.InvertFlags, uint16(info.StateMask))
 	case *xt.ConntrackMtinfo2:
-		return evalConntrack(info.MatchFlags, info.InvertFlags, info.StateMask)
+		return p.evalConntrack(info.MatchFlags, info.InvertFlags, info.StateMask)
 	case *xt.ConntrackMtinfo3:
-		return evalConntrack(info.MatchFlags, info.InvertFlags, info.StateMask)
+		return p.evalConntrack(info.MatchFlags, info.InvertFlags, info.StateMask)
 	case *xt.Unknown:
 		if e.Name == "multiport" {
 			return evalMultiport(*info, port)
@@ -478,12 +495,12 @@ func evalXTMatch(e *expr.Match, p packet) (matches, known bool) {
 	return false, false
 }
 
-func evalConntrack(match, invert, states uint16) (matches, known bool) {
+func (p packet) evalConntrack(match, invert, states uint16) (matches, known bool) {
 	if xt.ConntrackFlags(match)&^xt.ConntrackStateAlias != xt.ConntrackState {
 		return false, false
 	}
-	isNew := uint32(states)&expr.CtStateBitNEW != 0
-	return isNew != (xt.ConntrackFlags(invert)&xt.ConntrackState != 0), true
+	isListed := uint32(states)&p.state() != 0
+	return isListed != (xt.ConntrackFlags(invert)&xt.ConntrackState != 0), true
 }
 
 // evalMultiport evaluates a struct xt_multiport_v1: the direction, the port count, 15 ports, 15 flags that each mark the next

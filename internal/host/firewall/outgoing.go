@@ -14,8 +14,9 @@ func (d detector) peers() []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(d.p.Members), func(a netip.Addr) bool { return a.Unmap() == d.localAddr.Unmap() })
 }
 
-// blockedDestinations returns the ports of other members that an output chain keeps this host from.
-func (d detector) blockedDestinations(c foreignChain) (ports []uint16) {
+// blockedOutgoing returns the ports of other members that an output chain keeps this host from, and its own ports for clients whose
+// replies the chain drops.
+func (d detector) blockedOutgoing(c foreignChain) (ports []uint16) {
 	peers := slices.DeleteFunc(d.peers(), func(a netip.Addr) bool {
 		return a.Is6() && c.table.family == nftables.TableFamilyIPv4 || a.Is4() && c.table.family == nftables.TableFamilyIPv6
 	})
@@ -27,10 +28,15 @@ func (d detector) blockedDestinations(c foreignChain) (ports []uint16) {
 			ports = append(ports, port)
 		}
 	}
+	for _, port := range nonzeroPorts(d.p.Ports.ReadWrite, d.p.Ports.API) {
+		if len(peers) > 0 && c.blocks(packet{port: port, outgoing: true, reply: true}) {
+			ports = append(ports, port)
+		}
+	}
 	return ports
 }
 
-// outgoingAdvice returns the commands that let this host send to the other members. They name no port, because replies must pass too.
+// outgoingAdvice returns the commands that let this host send to the other members, and answer the connections that it has admitted.
 func (d detector) outgoingAdvice(o Other) (lines []string) {
 	table := strings.TrimPrefix(o.Name, nameTable)
 	usesIptables := o.Name == namePersistent || d.belongsToIptables(table, o.chain)
@@ -49,12 +55,18 @@ func (d detector) outgoingAdvice(o Other) (lines []string) {
 		}
 	}
 	switch {
-	case o.Name == nameUFW:
+	case o.Name == nameUFW: // it always lets replies out
 		return lines
-	case o.Name == namePersistent:
-		return append(lines, "netfilter-persistent save")
-	case usesIptables:
-		return append(lines, persistHint)
+	case !usesIptables:
+		return d.nftAdvice(table, o.chain, append(lines, fmt.Sprintf("insert rule %s %s ct state established accept", table, o.chain)))
 	}
-	return d.nftAdvice(table, o.chain, lines)
+	program := "iptables"
+	if d.localAddr.Unmap().Is6() {
+		program = "ip6tables"
+	}
+	lines = append(lines, program+" -I OUTPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT")
+	if o.Name == namePersistent {
+		return append(lines, "netfilter-persistent save")
+	}
+	return append(lines, persistHint)
 }

@@ -48,14 +48,6 @@ func putCausesFirst(o observation, v verdict) (lines []string) {
 			}
 		}
 	}
-	for _, full := range v.conditions.With(api.CodeConnectionsExhausted) {
-		largestUser := v.conditions.On(full.Node).With(api.CodeConnectionsHigh).Lines()
-		if full.BlocksWrites && len(largestUser) > 0 && slices.Contains(v.todo, largestUser[0]) {
-			lines = append(lines, largestUser[0])
-			symptoms = append(symptoms, full.String())
-			symptoms = append(symptoms, v.conditions.With(api.CodeClientLogin).Lines()...)
-		}
-	}
 	for _, line := range v.todo {
 		if !slices.Contains(lines, line) && !slices.Contains(symptoms, line) {
 			lines = append(lines, line)

@@ -21,7 +21,7 @@ var (
 	namedPath    = regexp.MustCompile(`(?:^|[\s"'(=])(?:/usr)?(/(?:lib|s?bin|share)/[\w./+-]*\w)`)
 	namedLibrary = regexp.MustCompile(`\blib[\w.+-]+\.so(?:\.\d+)*`)
 	namedPlugin  = regexp.MustCompile(`"\$libdir/(\w+)"`)
-	namedModule  = regexp.MustCompile(`No module named '([\w.]+)'`)
+	namedModule  = regexp.MustCompile(`(?:No module named|AttributeError: module) '([\w.]+)'`)
 	namedZone    = regexp.MustCompile(`"(?:log_timezone|timezone_abbreviations)": "([\w/+-]+)"`)
 )
 
@@ -51,7 +51,7 @@ func namedFiles(text string) map[string][]string {
 }
 
 // findNamedDamage returns the first package below root of which text names a damaged file, and the damage. Both come from dpkg's
-// records and the disk, never from text. The contents of libraries and of the given programs are checked too.
+// records and the disk, never from text. The contents of libraries, Python packages and the given programs are checked too.
 func findNamedDamage(root, text string, programs ...string) (name, fault string) {
 	ends := namedFiles(text)
 	if len(ends) == 0 {
@@ -67,7 +67,8 @@ func findNamedDamage(root, text string, programs ...string) (name, fault string)
 			}
 			record := strings.TrimSuffix(list, ".list")
 			fault = describeLost(root, path)
-			if fault == "" && (strings.Contains(filepath.Base(path), ".so") || slices.Contains(programs, path)) {
+			isLoaded := strings.Contains(filepath.Base(path), ".so") || filepath.Base(path) == "__init__.py"
+			if fault == "" && (isLoaded || slices.Contains(programs, path)) {
 				fault = describeChanged(root, path, record+".md5sums")
 			}
 			if fault != "" {

@@ -39,6 +39,9 @@ func checkReach(cfg config.File, p config.Paths, symptoms string) error {
 	for _, path := range sharedPath.FindAllString(symptoms, -1) {
 		dirs = append(dirs, filepath.Clean(path))
 	}
+	for _, m := range namedModule.FindAllStringSubmatch(symptoms, -1) { // Python takes a closed directory for an empty package
+		dirs = append(dirs, filepath.Join(debianModules, strings.ReplaceAll(m[1], ".", "/")))
+	}
 	for _, dir := range dirs {
 		if err := checkWay("/", dir, user); err != nil {
 			return err
