@@ -14,7 +14,7 @@ const (
 	logTimeLayout                      = "2006-01-02 15:04:05.000"
 )
 
-// stuckReplicaPattern matches the errors that a replica logs when its primary can never supply the requested WAL.
+// stuckReplicaPattern matches the errors that a replica logs when it can never get the WAL that it needs.
 var stuckReplicaPattern = regexp.MustCompile(`requested WAL segment \S+ has already been removed` +
 	`|requested starting point \S+ on timeline \d+ is not in this server's history` +
 	`|requested starting point \S+ is ahead of the WAL flush position of this server \S+` +
@@ -23,6 +23,8 @@ var stuckReplicaPattern = regexp.MustCompile(`requested WAL segment \S+ has alre
 	// PostgreSQL logs these once at the end of its own WAL, but repeats them if the primary's WAL does not continue it.
 	`|record with incorrect prev-link \S+ at \S+|invalid resource manager ID \d+ at \S+` +
 	`|incorrect resource manager data checksum in record at \S+` +
+	// A truncated file of its own WAL stays short, although the replica receives it again.
+	`|could not read from (?:WAL|log) segment \w+, [^:]*: read \d+ of \d+` +
 	`|database system identifier differs between the primary and standby`)
 
 // StuckReplicaReason returns PostgreSQL's message explaining why a replica can no longer follow its primary, or "" if it still may.

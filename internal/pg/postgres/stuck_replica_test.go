@@ -8,6 +8,7 @@ import (
 
 func TestStuckReplicaReason(t *testing.T) {
 	const removed = "requested WAL segment 00000001000000000000000B has already been removed"
+	const truncated = "could not read from WAL segment 000000080000000000000037, LSN 0/37004000, offset 16384: read 1376 of 8192"
 	now := time.Date(2026, 3, 1, 10, 1, 0, 0, time.UTC)
 	log := func(text string, seconds ...int) string {
 		var b strings.Builder
@@ -29,6 +30,7 @@ func TestStuckReplicaReason(t *testing.T) {
 			"new timeline 3 forked off current database system timeline 2 before current recovery point 0/5000098"},
 		{"its own WAL has diverged", log("LOG:  record with incorrect prev-link 0/1 at 0/30000A0", 40, 20, 5),
 			"record with incorrect prev-link 0/1 at 0/30000A0"},
+		{"its own WAL is truncated", log("LOG:  "+truncated, 40, 20, 5), truncated},
 		{"a client says so", now.Format(logTimeLayout) + " UTC [60] app@app/x 10.0.0.3 ERROR:  " + removed + "\n", ""},
 	} {
 		if got := StuckReplicaReason(c.log, now); got != c.want {
