@@ -151,6 +151,9 @@ func stoppedServers(o observation, f advice.Facts) (out api.Conditions) {
 		if m.IsWorking(m.Work.Kind) && m.StartFailure == "" {
 			remedy = "wait for its " + string(m.Work.Kind)
 		}
+		if m.Astray != "" && m.Astray != patroni.NoSlotForRewind && m.StartFailure == "" && f.Primary != "" {
+			remedy = remedyFor(f, m)
+		}
 		if o.paused { // a paused Patroni starts nothing
 			remedy = "pgha resume starts it"
 		}
