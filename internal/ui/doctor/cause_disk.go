@@ -57,36 +57,43 @@ func checkDisks(ctx context.Context, cfg config.File, p config.Paths) error {
 			continue
 		}
 		point := diskcheck.MountPoint(dir)
-		found := findFillers(ctx, point, func(path string) bool { return isNeeded(path, point, cfg, p) })
+		found := findFillers(ctx, point, func(path string, isDir bool) bool { return isNeeded(path, isDir, point, cfg, p) })
 		switch {
 		case lacksBytes && found.bytes >= min(disk.Blocks*uint64(disk.Bsize)/fillerShare, minFillerBytes):
 			return found.blameFile(point, needs[dir]-free)
-		case lacksInodes && found.count >= min(disk.Files/fillerShare, minFillerFiles):
+		case lacksInodes && found.count >= min(disk.Files/fillerShare, minFillerFiles) && !leadsToNode(found.dir, cfg, p):
 			return found.blameDirectory(point)
 		}
 	}
 	return nil
 }
 
+// dataMarkers are entries that reveal a directory of PostgreSQL, even a broken one, or a repository of pgBackRest.
+var dataMarkers = []string{"PG_VERSION", "pg_wal", "global/pg_control", "archive_status", "archive.info", "backup.info"}
+
 // isNeeded reports whether a file or a whole directory on the disk at point must stay.
-func isNeeded(path, point string, cfg config.File, p config.Paths) bool {
-	name, dir := filepath.Base(path), filepath.Dir(path)
+func isNeeded(path string, isDir bool, point string, cfg config.File, p config.Paths) bool {
+	name, data := filepath.Base(path), cfg.Postgres.DataDir
+	hasMarker := func(marker string) bool {
+		_, err := os.Lstat(filepath.Join(path, marker))
+		return err == nil
+	}
 	switch {
-	case slices.Contains([]string{p.Etcd(), p.Backup(), p.LogFiles().Postgres}, path), strings.Contains(name, "swap"):
-		return true
-	case strings.HasPrefix(name, "PG_"), strings.HasPrefix(name, "PostgreSQL."), wal.IsSegmentName(name):
-		return true // a tablespace, shared memory, or WAL on a disk of its own
-	case dir == cfg.Postgres.DataDir:
-		return name == "base" || name == "global" || strings.HasPrefix(name, "pg_")
+	case leadsToNode(path, cfg, p):
+		return false
+	case strings.Contains(name, "swap"), strings.HasPrefix(name, "PostgreSQL."), wal.IsSegmentName(strings.TrimSuffix(name, ".partial")):
+		return true // PostgreSQL. begins the names of shared memory
+	case fsx.IsWithin(p.Lib, path), data != "" && fsx.IsWithin(data, path):
+		return isDir // the node has no large file at these levels
+	case isDir && (path == p.LogFiles().Postgres || strings.HasPrefix(name, "PG_") || slices.ContainsFunc(dataMarkers, hasMarker)):
+		return true // PG_ begins the name of a tablespace
 	}
-	leadsToNode := slices.ContainsFunc([]string{p.Lib, cfg.Postgres.DataDir}, func(own string) bool {
-		return own != "" && (fsx.IsWithin(path, own) || fsx.IsWithin(own, path))
-	})
-	if _, err := os.Lstat(filepath.Join(path, "PG_VERSION")); err == nil {
-		return path != cfg.Postgres.DataDir // old data, or another server's
-	}
-	return !leadsToNode && !fsx.IsWithin(p.Lib, point) &&
-		slices.ContainsFunc(neededDirs, func(needed string) bool { return fsx.IsWithin(needed, path) && needed != path })
+	return slices.ContainsFunc(neededDirs, func(dir string) bool { return fsx.IsWithin(dir, path) && fsx.IsWithin(point, dir) })
+}
+
+// leadsToNode reports whether dir is the node's directory, its data directory, or one of their parents.
+func leadsToNode(dir string, cfg config.File, p config.Paths) bool {
+	return fsx.IsWithin(dir, p.Lib) || cfg.Postgres.DataDir != "" && fsx.IsWithin(dir, cfg.Postgres.DataDir)
 }
 
 // fillers are the largest file of a disk, and its directory with the most files.
@@ -96,7 +103,7 @@ type fillers struct {
 }
 
 // findFillers searches one file system level by level until ctx ends. It follows no link.
-func findFillers(ctx context.Context, point string, isNeeded func(path string) bool) (found fillers) {
+func findFillers(ctx context.Context, point string, isNeeded func(path string, isDir bool) bool) (found fillers) {
 	var top syscall.Stat_t
 	if syscall.Stat(point, &top) != nil {
 		return found
@@ -107,7 +114,7 @@ func findFillers(ctx context.Context, point string, isNeeded func(path string) b
 		for _, entry := range entries {
 			path := filepath.Join(queue[0], entry.Name())
 			var st syscall.Stat_t
-			if ctx.Err() != nil || syscall.Lstat(path, &st) != nil || st.Dev != top.Dev || isNeeded(path) {
+			if ctx.Err() != nil || syscall.Lstat(path, &st) != nil || st.Dev != top.Dev || isNeeded(path, entry.IsDir()) {
 				continue
 			}
 			if entry.IsDir() {

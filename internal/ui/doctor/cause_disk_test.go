@@ -15,14 +15,15 @@ import (
 func TestOnlyForeignFilesAreOffered(t *testing.T) {
 	p, cfg := config.DefaultPaths(), config.Default()
 	cfg.Postgres.DataDir = p.Lib + "/postgres/17/data"
-	for path, want := range map[string]bool{
-		"/var": false, "/var/lib": false, "/var/tmp/dump.sql": false, "/var/log/app.log": false, p.Lib + "/dump.sql": false,
-		cfg.Postgres.DataDir + "/core": false, cfg.Postgres.DataDir + "/pg_dump.sql": true,
-		cfg.Postgres.DataDir + "/base": true, cfg.Postgres.DataDir + "/pg_wal": true, p.Etcd(): true, p.Backup(): true,
-		"/usr/lib": true, "/var/lib/mysql": true, "/swapfile": true, "/srv/fast/PG_17_202406281": true,
-		"/wal/000000010000000000000007": true, "/dev/shm/PostgreSQL.17": true,
+	data := cfg.Postgres.DataDir
+	for path, want := range map[string]bool{ // a directory ends with a slash
+		"/var/": false, "/var/lib/": false, "/var/tmp/dump.sql": false, "/var/log/app.log": false, p.Lib + "/dump.sql": false,
+		data + "/": false, data + "/core": false, data + "/base/": true, data + "/pg_wal/": true, data + ".aside-1/": true,
+		p.Etcd() + "/": true, p.Backup() + "/": true, p.Lib + "/reset-1/": true,
+		"/usr/": true, "/var/lib/mysql/": true, "/swapfile": true, "/srv/fast/PG_17_202406281/": true,
+		"/wal/000000010000000000000007.partial": true, "/dev/shm/PostgreSQL.17": true,
 	} {
-		if got := isNeeded(path, "/", cfg, p); got != want {
+		if got := isNeeded(filepath.Clean(path), strings.HasSuffix(path, "/"), "/", cfg, p); got != want {
 			t.Errorf("%s is needed: %t, want %t", path, got, want)
 		}
 	}
@@ -34,13 +35,16 @@ func TestFillerIsDeletedOnlyAfterConfirmation(t *testing.T) {
 	}
 	disk := t.TempDir()
 	for name, size := range map[string]int{
-		"old/PG_VERSION": 1, "old/large": 900_000, "it's.sql": 500_000, "spool/a": 1, "spool/b": 1, "spool/c": 1, "spool/d": 1,
+		"old/PG_VERSION": 1, "old/large": 900_000, "repo/backup.info": 1, "repo/large": 900_000,
+		"it's.sql": 500_000, "spool/a": 1, "spool/b": 1, "spool/c": 1, "spool/d": 1,
 	} {
 		must.Succeed(t, os.MkdirAll(filepath.Dir(filepath.Join(disk, name)), 0o755))
 		must.Succeed(t, os.WriteFile(filepath.Join(disk, name), []byte(strings.Repeat("x", size)), 0o644))
 	}
 	must.Succeed(t, os.Symlink("old/large", filepath.Join(disk, "link")))
-	found := findFillers(t.Context(), disk, func(path string) bool { return isNeeded(path, disk, config.Default(), config.DefaultPaths()) })
+	found := findFillers(t.Context(), disk, func(path string, isDir bool) bool {
+		return isNeeded(path, isDir, disk, config.Default(), config.DefaultPaths())
+	})
 	for victim, cause := range map[string]error{"it's.sql": found.blameFile(disk, 1), "spool/a": found.blameDirectory(disk)} {
 		_, command := remedy.Split(cause)
 		for _, answer := range []string{"", "y\n"} {
