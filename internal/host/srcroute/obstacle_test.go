@@ -80,4 +80,6 @@ func TestObstacles(t *testing.T) {
 	}
 }
 
-func namespacePath(ns netns.NsHandle) string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), int(ns)) }
+func namespacePath(ns netns.NsHandle) string {
+	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), int(ns))
+}
