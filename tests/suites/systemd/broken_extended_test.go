@@ -17,6 +17,7 @@ import (
 	"testing"
 	"text/tabwriter"
 
+	"pgha/internal/pg/pgbouncer"
 	"pgha/tests/kit/clustertest"
 	"pgha/tests/kit/machine"
 )
@@ -76,9 +77,13 @@ func (r *brokenRun) tryOnOneCluster(t *testing.T) (isDamaged bool) {
 	if r.cases == nil {
 		r.plan(t, cs.brokenCases(t))
 	}
-	for len(r.todo) > 0 {
+	for hasPooler := false; len(r.todo) > 0; {
 		trial := newBrokenTrial(t, cs, r.todo[0], promisedTime)
 		r.todo = r.todo[1:]
+		if trial.item == pgbouncer.AuthUser && !hasPooler { // the role exists only with the pooler, which then stays on
+			mustRun(t.Context(), t, cs.n1, "pgha", "config", "set", "--yes", "pooler=transaction")
+			hasPooler = true
+		}
 		result := trial.run(t.Context())
 		r.results.write(t, result, trial.transcript.String())
 		if result.outcome == failed {
