@@ -40,6 +40,9 @@ func TestBrokenHosts(t *testing.T) {
 	if err != nil || r.shard < 1 || r.shard > r.shards {
 		t.Fatal("PGHA_SHARD must be like 2/3, for the second of three parts")
 	}
+	usual := machine.ExtraPackages
+	t.Cleanup(func() { machine.ExtraPackages = usual })
+	machine.ExtraPackages = append(slices.Clone(usual), "pgbouncer")
 	clustertest.Must(t, os.MkdirAll(string(r.results), 0o755))
 	for isDamaged := true; isDamaged; isDamaged = isDamaged && len(r.todo) > 0 {
 		isDamaged = false // also if the cluster cannot be created
