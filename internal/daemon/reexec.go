@@ -36,8 +36,8 @@ func (d *Daemon) upgradeDeps() upgrade.Deps {
 			return d.lastReconcile
 		},
 		HostProblems: func() []string {
-			keys := append([]string{"other firewall", "source address", hostfirewall.NetworkProblem, subjectCause, api.CodePrimaryPath.Label()},
-				floating.HostProblems...)
+			keys := []string{"other firewall", "source address", hostfirewall.NetworkProblem, subjectCause, api.CodePrimaryPath.Label()}
+			keys = append(keys, floating.HostProblems...)
 			keys = append(keys, databases.SlotProblems...)
 			keys = append(keys, databases.LockoutProblem)
 			keys = append(keys, startcheck.HostProblems...)
