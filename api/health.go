@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"time"
 
+	"pgha/internal/base/remedy"
 	"pgha/internal/gate"
 	"pgha/internal/model/pki"
-	"pgha/internal/pg/sqladmin"
 )
 
 // Thresholds that status, doctor and the alert rules share. "go test ./api -update" writes them into the rules.
@@ -100,7 +100,7 @@ func Wraparound(database, ids string, age int64) Conditions {
 	message := fmt.Sprintf("the %s ID age of database %q is %d million, and wraparound protection stops writes at %d million",
 		ids, database, age/1_000_000, wraparoundStop/1_000_000)
 	c := CodeWraparound.New(message, "end old transactions, prepared ones too, and drop unused replication slots, then: pgha psql -d "+
-		sqladmin.QuoteShell(database)+" -c 'VACUUM (FREEZE)'")
+		remedy.Quote(database)+" -c 'VACUUM (FREEZE)'")
 	c.BlocksWrites = age >= wraparoundStop
 	return Conditions{c.CriticalIf(age > WraparoundCritical)}
 }

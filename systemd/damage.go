@@ -55,6 +55,9 @@ func describeUnitFile(path string) string {
 // DamagedSettings describes the faults of the files that [Install] writes for other programs.
 func DamagedSettings(witness bool) []string {
 	var found []string
+	for _, path := range unreadableSettings() {
+		found = append(found, path+" is not readable")
+	}
 	if !NeedrestartKept() {
 		found = append(found, NeedrestartPath+" is missing or changed")
 	}
@@ -67,6 +70,26 @@ func DamagedSettings(witness bool) []string {
 	return append(found, apt.DamagedSettings()...)
 }
 
+// unreadableSettings returns pgha's files for other programs that not even their owner may read. Root reads them all the same, but
+// apt and systemctl fail for other users. A mode that hardening has chosen, such as 0600, is the operator's business.
+func unreadableSettings() []string {
+	paths := []string{NeedrestartPath, LogindPath, FirewallDropInPath, apt.HookPath, apt.UpdateExclusionsPath, apt.DropInPath}
+	return slices.DeleteFunc(paths, func(path string) bool {
+		info, err := os.Lstat(path)
+		return err != nil || info.Mode()&0o400 != 0
+	})
+}
+
+// makeSettingsReadable keeps the contents, which the operator may have edited.
+func makeSettingsReadable() error {
+	for _, path := range unreadableSettings() {
+		if err := os.Chmod(path, 0o644); err != nil {
+			return fmt.Errorf("make pgha's file readable: %w", err)
+		}
+	}
+	return nil
+}
+
 // HasUnitFiles reports whether any of pgha's units is installed, even a damaged one. Otherwise the operator starts pgha by other means.
 func HasUnitFiles() bool {
 	return slices.ContainsFunc([]string{UnitPath, FirewallUnitPath, FirewallDropInPath}, func(path string) bool {
@@ -74,6 +97,9 @@ func HasUnitFiles() bool {
 		return err == nil
 	})
 }
+
+// IsAbsent reports whether the host has neither a unit for pgha nor the rest of one, as after a set-up with --no-service.
+func (s UnitState) IsAbsent() bool { return s.LoadState == "not-found" && !HasUnitFiles() }
 
 // InstalledBinary returns the binary that pgha's own unit file names, regardless of drop-ins. It returns "" if the file names none.
 func InstalledBinary() string {

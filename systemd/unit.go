@@ -76,7 +76,7 @@ func Install(ctx context.Context, u Unit) error {
 		if err := fsx.WriteFile(UnitPath, text, 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 			return fmt.Errorf("install %s: %w", UnitName, err)
 		}
-		if err := KeepNeedrestartAway(); err != nil {
+		if err := errors.Join(KeepNeedrestartAway(), makeSettingsReadable()); err != nil {
 			return err
 		}
 		if !u.Witness {

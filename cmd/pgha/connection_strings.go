@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/pg/drivers"
 	"pgha/internal/pg/pgbouncer"
-	"pgha/internal/pg/sqladmin"
 )
 
 // login names the user and database for which a configuration is printed.
@@ -196,7 +196,7 @@ func checkCertCovers(cert api.CertReport, host string) error {
 		return fmt.Errorf("the server certificate does not cover %q: use one of its names (%s)", host, strings.Join(cert.Names, ", "))
 	}
 	return fmt.Errorf("the cluster's certificate does not cover %q: give the name without a port, and add it first with "+
-		"pgha config set san+=%s", host, sqladmin.QuoteShell(host))
+		"pgha config set san+=%s", host, remedy.Quote(host))
 }
 
 // printOverview prints libpq's configuration, and how to get those of other clients.
@@ -209,7 +209,7 @@ func printOverview(w io.Writer, t drivers.Target) error {
 		return err
 	}
 	fmt.Fprintf(w, "\nOther clients need other settings: pgha db url --client NAME --user %s %s\nNAME is one of: %s\n",
-		sqladmin.QuoteShell(t.User), sqladmin.QuoteShell(t.Database), strings.Join(drivers.Names()[1:], ", "))
+		remedy.Quote(t.User), remedy.Quote(t.Database), strings.Join(drivers.Names()[1:], ", "))
 	fmt.Fprintln(w, "For a packaged application, choose installer: it prints the host, the port and the other fields separately.")
 	if t.Route == drivers.HostList {
 		fmt.Fprintln(w, "\nWith one address that follows the primary, applications recover sooner: pgha help floating-ip, pgha help load-balancer")

@@ -49,7 +49,8 @@ func runDoctor(c *cli.Context) error {
 	}
 	r, err := diagnose()
 	if c.Bool("fix") {
-		fixed, fixErr := fixHost(c, fixInput{paths: config.DefaultPaths(), report: r})
+		paths := config.DefaultPaths()
+		fixed, fixErr := fixHost(c, fixInput{paths: paths, report: r, isDown: isDaemonDown(c.Context, paths)})
 		if fixErr != nil {
 			return fixErr
 		}

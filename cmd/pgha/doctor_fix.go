@@ -31,6 +31,7 @@ const fixSettleTimeout = 20 * time.Second
 type fixInput struct {
 	paths  config.Paths
 	report doctor.Report // empty if the node's files are too damaged for the checks
+	isDown bool          // the daemon does not run
 }
 
 // repair is one step of pgha doctor --fix.
@@ -86,8 +87,11 @@ func planFileRepair(_ context.Context, in fixInput) repair {
 func planDaemonStart(ctx context.Context, in fixInput) repair {
 	state, _ := config.LoadState(in.paths)
 	isNode := state.Phase == config.PhaseReady || len(install.PlanFix(in.paths)) > 0
-	if !isNode || state.Removed != nil || !systemd.Available() || !isDaemonDown(ctx, in.paths) {
+	if !isNode || state.Removed != nil || !in.isDown {
 		return repair{}
+	}
+	if unit, err := systemd.State(ctx); err != nil || unit.IsAbsent() {
+		return repair{} // the operator starts pgha by other means
 	}
 	return repair{plan: []string{"start pgha"}, apply: func(ctx context.Context) error { return startRepairedDaemon(ctx, in.paths) }}
 }

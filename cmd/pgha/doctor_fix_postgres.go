@@ -10,7 +10,7 @@ import (
 
 // planPostgresRepair asks the daemon what it would repair in the local PostgreSQL, such as a locked-out superuser.
 func planPostgresRepair(ctx context.Context, in fixInput) repair {
-	if isDaemonDown(ctx, in.paths) {
+	if in.isDown {
 		return repair{}
 	}
 	plan, err := fetchPlan(ctx, api.OpRepairPostgres, struct{}{})

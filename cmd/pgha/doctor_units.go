@@ -17,13 +17,12 @@ func planUnitRepair(ctx context.Context, in fixInput) repair {
 		return repair{} // the host has no systemd, or the report has the error
 	}
 	state, _ := config.LoadState(in.paths) // planFileRepair may restore it
-	isDown := isDaemonDown(ctx, in.paths)
-	// A node without any of the units was set up with --no-service. A second daemon must not start beside that one.
-	if !systemd.HasUnitFiles() && (!isDown || state.Phase != config.PhaseReady) || state.Removed != nil {
+	// A node without any of the units was set up with --no-service, and its operator starts pgha.
+	if !systemd.HasUnitFiles() || state.Removed != nil {
 		return repair{}
 	}
 	brokenDropIn := ""
-	if isDown {
+	if in.isDown {
 		failure, err := doctor.DiagnoseDaemon(ctx, in.paths, install.CheckStart, false)
 		if err != nil {
 			return repair{}

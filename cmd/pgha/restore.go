@@ -13,8 +13,8 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
+	"pgha/internal/base/remedy"
 	"pgha/internal/model/config"
-	"pgha/internal/pg/sqladmin"
 )
 
 // restoreTimeoutFlag replaces timeoutFlag for operations that copy a whole database.
@@ -105,7 +105,7 @@ func restoreDatabase(c *cli.Context) error {
 func printSideInstance(out io.Writer, b api.Beside) {
 	fmt.Fprintf(out, "The restored copy is on %s. To read it, as root on a data node:\n  pgha psql --beside -d DATABASE\n", b.Node)
 	if b.To != "latest" { // "latest" would then select a newer state
-		fmt.Fprintf(out, "To restore a table from it:\n  pgha restore --to %s --table TABLE -d DATABASE\n", sqladmin.QuoteShell(b.To))
+		fmt.Fprintf(out, "To restore a table from it:\n  pgha restore --to %s --table TABLE -d DATABASE\n", remedy.Quote(b.To))
 	}
 	fmt.Fprintln(out, "To remove it:\n  pgha restore drop")
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/internal/pg/postgres/drops"
-	"pgha/internal/pg/sqladmin"
 )
 
 func restoreTable(c *cli.Context) error {
@@ -66,7 +66,7 @@ func printRestoredTable(out io.Writer, t api.RestoredTable) {
 		return
 	}
 	line("To create these objects, review and run their script:")
-	line("  pgha psql -d %s -1 -v ON_ERROR_STOP=1 -f %s", sqladmin.QuoteShell(t.Database), sqladmin.QuoteShell(file.Name()))
+	line("  pgha psql -d %s -1 -v ON_ERROR_STOP=1 -f %s", remedy.Quote(t.Database), remedy.Quote(file.Name()))
 }
 
 func restoreFindCommand() *cli.Command {
@@ -101,7 +101,7 @@ func printDrops(out io.Writer, found api.Drops) {
 		command = fmt.Sprintf("pgha restore --to %q --beside", to)
 		if d.Table != "" {
 			table = quoteIdentifier(d.Schema) + "." + quoteIdentifier(d.Table)
-			command = fmt.Sprintf("pgha restore --to %q --table %s -d %s", to, sqladmin.QuoteShell(table), sqladmin.QuoteShell(d.Database))
+			command = fmt.Sprintf("pgha restore --to %q --table %s -d %s", to, remedy.Quote(table), remedy.Quote(d.Database))
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", to, d.Statement, api.Printable(d.Database), api.Printable(table))
 	}

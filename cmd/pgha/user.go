@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/internal/base/textfile"
 	"pgha/internal/pg/drivers"
 	"pgha/internal/pg/sqladmin"
@@ -155,7 +156,7 @@ func printLogin(c *cli.Context, u api.UserRequest, s userPassword) error {
 		return nil
 	case u.Database == "":
 		fmt.Fprintf(c.App.Writer, "\nTo create a database for this user: pgha db create --owner %[1]s NAME\n"+
-			"To print connection strings: pgha db url --user %[1]s NAME\n", sqladmin.QuoteShell(u.Name))
+			"To print connection strings: pgha db url --user %[1]s NAME\n", remedy.Quote(u.Name))
 		return nil
 	}
 	if err != nil {

@@ -3,7 +3,6 @@ package daemon
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -53,16 +52,36 @@ func causeJob(n *node.Node, isFailing func() bool, startFailure func() string, f
 	}
 }
 
-// isFailing reports whether a program of this node does not run, or a component has failed. It reads only memory.
-func (d *Daemon) isFailing() bool {
-	if d.Config.Role != cluster.RoleData {
-		return len(d.Conditions()) > 0
-	}
-	isDown := func(p *supervisor.Process) bool { return p.Status().State != supervisor.Running }
-	server := d.watcher.Latest().Kind
-	return server != postgres.Primary && server != postgres.Recovery || slices.ContainsFunc(d.programs.Children(), isDown) ||
-		len(d.Conditions()) > 0
+// programState is what a node knows of its programs without asking them. A witness has none.
+type programState struct {
+	isDown       bool     // PostgreSQL or a supervised program does not run
+	startFailure string   // why PostgreSQL has not started
+	exits        []string // the programs that have just failed to start, with their last output
 }
+
+func (d *Daemon) programState() programState {
+	if d.Config.Role != cluster.RoleData {
+		return programState{}
+	}
+	server := d.watcher.Latest().Kind
+	state := programState{
+		isDown:       server != postgres.Primary && server != postgres.Recovery,
+		startFailure: d.databases.NotRunningReason(api.PostgresReport{}),
+	}
+	for _, p := range d.programs.Children() {
+		st := p.Status()
+		state.isDown = state.isDown || st.State != supervisor.Running
+		if exit := st.LastExit; exit != nil && exit.Code != 0 && exit.Ran < programs.StartTimeout && time.Since(exit.At) < recentExit {
+			state.exits = append(state.exits, exit.String())
+		}
+	}
+	return state
+}
+
+// isFailing reports whether a program of this node does not run, or a component has failed. It reads only memory.
+func (d *Daemon) isFailing() bool { return d.programState().isDown || len(d.Conditions()) > 0 }
+
+func (d *Daemon) startFailure() string { return d.programState().startFailure }
 
 func (d *Daemon) findCause(ctx context.Context) error {
 	if d.opts.Doctor == nil {
@@ -75,30 +94,10 @@ func (d *Daemon) findCause(ctx context.Context) error {
 	return install.CheckNamedOwners(d.Paths, d.programs.DatabaseUser(), symptoms)
 }
 
-// children returns the supervised programs. A witness has none.
-func (d *Daemon) children() []*supervisor.Process {
-	if d.programs == nil {
-		return nil
-	}
-	return d.programs.Children()
-}
-
-func (d *Daemon) startFailure() string {
-	if d.Config.Role != cluster.RoleData {
-		return ""
-	}
-	return d.databases.NotRunningReason(api.PostgresReport{})
-}
-
 // symptoms returns the messages of all that fails on this node, or "".
 func (d *Daemon) symptoms() string {
-	lines := []string{d.startFailure()}
-	for _, p := range d.children() {
-		st := p.Status()
-		if exit := st.LastExit; exit != nil && exit.Code != 0 && exit.Ran < programs.StartTimeout && time.Since(exit.At) < recentExit {
-			lines = append(lines, exit.String())
-		}
-	}
+	state := d.programState()
+	lines := append([]string{state.startFailure}, state.exits...)
 	for _, c := range d.Conditions() {
 		if c.Subject != subjectCause {
 			lines = append(lines, c.Message)

@@ -223,18 +223,21 @@ func (p *Peers) RecordReports(reports map[string]api.Report) {
 	}
 }
 
-// UnreachableCount returns the number of members that did not answer the last request.
-func (p *Peers) UnreachableCount() (n int) {
+// Unreachable returns the members that did not answer the last request.
+func (p *Peers) Unreachable() (silent []cluster.Member) {
 	members := p.n.World().Members
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, m := range members {
 		if p.unreachable[m.Name] {
-			n++
+			silent = append(silent, m)
 		}
 	}
-	return n
+	return silent
 }
+
+// UnreachableCount returns the number of members that did not answer the last request.
+func (p *Peers) UnreachableCount() int { return len(p.Unreachable()) }
 
 // clockOffset returns the smallest possible offset of a peer's clock that read remote between the local times sent and received.
 // Positive means ahead.

@@ -6,8 +6,8 @@ import (
 	"regexp"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/internal/node"
-	"pgha/internal/pg/sqladmin"
 )
 
 // Long returns spec with its [Spec.Command] function. Neither the command line nor the operation's result may hold a secret.
@@ -48,7 +48,7 @@ func (c CommandLine) Arg(value string) CommandLine {
 	case value == "":
 		return c
 	case !plainWord.MatchString(value):
-		value = sqladmin.QuoteShell(value)
+		value = remedy.Quote(value)
 	}
 	return c + " " + CommandLine(value)
 }

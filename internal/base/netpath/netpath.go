@@ -103,7 +103,11 @@ func isUnanswered(conn *net.TCPConn) (unanswered bool) {
 	}
 	_ = raw.Control(func(fd uintptr) {
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-		unanswered = err == nil && info.State == unix.BPF_TCP_ESTABLISHED && info.Unacked > 0 && info.Bytes_acked <= synLength
+		if err != nil {
+			return
+		}
+		isPending := info.Unacked > 0 || info.Notsent_bytes > 0 // a segment that a virtual link has dropped does not count as sent
+		unanswered = info.State == unix.BPF_TCP_ESTABLISHED && isPending && info.Bytes_acked <= synLength
 	})
 	return unanswered
 }

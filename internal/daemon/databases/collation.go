@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/internal/pg/collation"
 	"pgha/internal/pg/postgres"
-	"pgha/internal/pg/sqladmin"
 )
 
 // describeCollationMismatch describes the impact of a recorded collation version that differs from the host's. Only the primary
@@ -51,7 +51,7 @@ func collationRemedy(databases []string, reindex bool) string {
 	}
 	var commands []string
 	for _, d := range databases {
-		commands = append(commands, command+" "+sqladmin.QuoteShell(d))
+		commands = append(commands, command+" "+remedy.Quote(d))
 	}
 	return strings.Join(commands, "; ")
 }

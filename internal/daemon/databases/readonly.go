@@ -4,9 +4,9 @@ import (
 	"slices"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
-	"pgha/internal/pg/sqladmin"
 )
 
 const readOnlySetting = "default_transaction_read_only"
@@ -39,7 +39,7 @@ func readOnlyCondition(
 	reset := func(database string) string {
 		_, alter := settingScope("", database)
 		// The operator's session may be read-only too.
-		return "pgha psql -c 'SET " + readOnlySetting + " = off' -c " + sqladmin.QuoteShell(alter+" RESET "+readOnlySetting)
+		return "pgha psql -c 'SET " + readOnlySetting + " = off' -c " + remedy.Quote(alter+" RESET "+readOnlySetting)
 	}
 	overridden := false
 	for _, s := range found.Scoped {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/internal/pg/sqladmin"
+	"pgha/internal/base/remedy"
 )
 
 // This file builds the Debian commands that install a missing dependency.
@@ -24,7 +24,7 @@ func libraryRemedy(file string, packages map[string]string) string {
 		return "apt install " + p
 	}
 	return fmt.Sprintf("install its package here; to find that, run on a node that has the library: dpkg -S %s",
-		sqladmin.QuoteShell(name+".so"))
+		remedy.Quote(name+".so"))
 }
 
 var (
@@ -70,5 +70,5 @@ func preloadRemedy(file string, databases []string, packages map[string]string) 
 		return install
 	}
 	reset := "ALTER DATABASE " + pgx.Identifier{databases[0]}.Sanitize() + " RESET session_preload_libraries"
-	return install + "; to undo an ALTER DATABASE: pgha psql -d template1 -c " + sqladmin.QuoteShell(reset)
+	return install + "; to undo an ALTER DATABASE: pgha psql -d template1 -c " + remedy.Quote(reset)
 }

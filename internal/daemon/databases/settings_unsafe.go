@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
@@ -73,7 +74,7 @@ func unsafeSettings(found postgres.EffectiveSettings, node string, async, primar
 		}
 		scope, alter := settingScope(s.Role, s.Database)
 		overrides = append(overrides, api.Danger{Name: s.Name, Value: s.Value, Whose: scope, Harm: harm, Commits: commits,
-			Command: "pgha psql -c " + sqladmin.QuoteShell(alter+" RESET "+s.Name)})
+			Command: "pgha psql -c " + remedy.Quote(alter+" RESET "+s.Name)})
 	}
 	out = append(out, summarizeOverrides(overrides, "roles and databases", `pgha psql -c '\drds'`)...)
 	if async {

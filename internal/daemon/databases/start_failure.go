@@ -156,8 +156,10 @@ func explainStartFailure(reason, dataDir, autoConf string, packages map[string]s
 	if fault := noSysVSegment.FindString(reason); fault != "" {
 		return repairedBy("the kernel's limits of shared memory are too low ("+fault+"); raise them in /etc/sysctl.d too", raiseSysVLimits)
 	}
-	if command := emptyDirsCommand(dataDir); command != "" && strings.Contains(reason, "No such file or directory") {
-		return repairedBy("the empty directories in "+dataDir+" were deleted ("+reason+")", command)
+	if strings.Contains(reason, "No such file or directory") {
+		if command := emptyDirsCommand(dataDir); command != "" {
+			return repairedBy("the empty directories in "+dataDir+" were deleted ("+reason+")", command)
+		}
 	}
 	if m := missingDir.FindStringSubmatch(reason); m != nil {
 		if command := createCommand(inDataDir(dataDir, m[1])); command != "" {
@@ -200,14 +202,14 @@ func installCommand(reason string, packages map[string]string) string {
 		return localeCommand(m[1])
 	}
 	if missingZone.MatchString(reason) {
-		return zonesCommand("/usr/share/zoneinfo")
+		return zonesCommand()
 	}
 	return ""
 }
 
 // zonesCommand returns the command that installs the missing time zones. Debian 13 has moved their old names to a package of their own.
-func zonesCommand(dir string) string {
-	if _, err := os.Stat(filepath.Join(dir, "Etc/UTC")); err != nil {
+func zonesCommand() string {
+	if _, err := os.Stat("/usr/share/zoneinfo/Etc/UTC"); err != nil {
 		return "apt install --reinstall tzdata"
 	}
 	return "apt install " + apt.LegacyZonesPackage

@@ -31,10 +31,7 @@ func (f *Firewall) RouteFromOwnAddress(ctx context.Context) {
 	if err != nil {
 		err = fmt.Errorf("%w; the other members accept only %s: add src %[2]s to this host's routes to them", err, own)
 	}
-	var obstacle error
-	if f.n.Peers.UnreachableCount() > 0 {
-		obstacle = f.findObstacle(ctx)
-	}
+	obstacle := f.findObstacle(ctx)
 	f.n.RecordCondition(api.Condition{Code: api.CodeSourceAddress, Subject: NetworkProblem}.Involving(advice.InvolvesMembers), obstacle)
 	if obstacle != nil {
 		err = nil // a consequence
@@ -44,10 +41,13 @@ func (f *Firewall) RouteFromOwnAddress(ctx context.Context) {
 
 // findObstacle returns the setting of this host's network that explains why a member is silent, or nil.
 func (f *Firewall) findObstacle(ctx context.Context) error {
-	own := f.n.Config.Address
+	own, silent := f.n.Config.Address, f.n.Peers.Unreachable()
+	if len(silent) == 0 {
+		return nil
+	}
 	var peers []netip.AddrPort
 	losesLargePackets := false
-	for _, m := range f.n.OtherMembers() {
+	for _, m := range silent {
 		peers = append(peers, netip.AddrPortFrom(m.Addr, m.Ports.API))
 		losesLargePackets = losesLargePackets || f.n.Peers.PathFault(m.Name, nil) == api.LargePacketsLost
 	}

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbouncer"
-	"pgha/internal/pg/sqladmin"
 )
 
 const (
@@ -103,7 +103,7 @@ func (p poolerErrors) findings(now time.Time) (found api.Conditions) {
 		}
 		message := fmt.Sprintf("%d statements of %s have failed, probably because of pooler=transaction (%s)", s.count, user, s.cause)
 		remedy := "change the driver's settings (pgha help pooler), or move the application to the direct port: " +
-			"pgha db url --client installer --user " + sqladmin.QuoteShell(user) + " " + sqladmin.QuoteShell(s.database)
+			"pgha db url --client installer --user " + remedy.Quote(user) + " " + remedy.Quote(s.database)
 		found = append(found, api.CodePoolerStatements.New(api.Printable(message), api.Printable(remedy)).About(api.Printable(user)))
 	}
 	return found

@@ -135,9 +135,9 @@ func checkOwnAddress(ctx context.Context, n *node.Node, o observation) api.Condi
 	}
 	lost := lostAddress(n.Config.Name, n.Config.Address, addrs, o.servingPeer != "" && o.servingPeer != o.self)
 	for i := range lost {
-		lost[i].Command = addAddressCommand(ctx, n.Config.Address)
-		if lost[i].Command != "" {
-			lost[i].Remedy += "; if no other host has taken it, restore it until the next boot: " + lost[i].Command
+		if command := addAddressCommand(ctx, n.Config.Address); command != "" {
+			lost[i].Command = command
+			lost[i].Remedy += "; if no other host has taken it, restore it until the next boot: " + command
 		}
 	}
 	return lost

@@ -34,6 +34,9 @@ func TestMissingAddressAdvice(t *testing.T) {
 	if got := strings.Join(lostAddress("n1", configured, host("127.0.0.1/8", "10.0.0.1/24"), true).Lines(), ""); got != "" {
 		t.Errorf("a host with its address: %q", got)
 	}
+	if got := lostAddress("n1", configured, host("127.0.0.1/8", "fe80::1/64"), true); got[0].Command != "systemctl reboot" {
+		t.Errorf("a host without an address: %+v", got)
+	}
 	for peersReachable, remedy := range map[bool]string{true: "or pgha reset and join again",
 		false: "if all hosts have new ones: pgha help all-hosts-have-new-addresses"} {
 		got := strings.Join(lostAddress("n1", configured, host("127.0.0.1/8", "10.0.0.77/24", "fe80::1/64"), peersReachable).Lines(), "")

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
-	"pgha/internal/pg/sqladmin"
 )
 
 // orphanMembers reports etcd members that belong to no node. They count as voters, which reduces fault tolerance.
@@ -93,6 +93,13 @@ func lostAddress(name string, own netip.Addr, have []net.Addr, others bool) api.
 			now = append(now, p.Addr().String())
 		}
 	}
+	if len(now) == 0 { // as after a lease of DHCP has ended
+		const reboot = "systemctl reboot"
+		lost := api.CodeAddressLost.New(fmt.Sprintf("this host has no network address, but needs %s", own),
+			"check its network configuration, which a restart applies again: "+reboot).On(name)
+		lost.Command = reboot
+		return api.Conditions{lost}
+	}
 	other := "; if all hosts have new ones: pgha help all-hosts-have-new-addresses; on a test copy: pgha help vm-backups"
 	if others {
 		other = ", or pgha reset and join again"
@@ -136,7 +143,7 @@ func invalidDatabases(primary *api.Evidence) api.Conditions {
 	}
 	name := primary.InvalidDatabases[0]
 	message := "database " + name + " is invalid, because DROP DATABASE was interrupted"
-	remedy := "pgha db drop " + sqladmin.QuoteShell(name)
+	remedy := "pgha db drop " + remedy.Quote(name)
 	return api.Conditions{api.CodeDatabaseInvalid.New(api.Printable(message), api.Printable(remedy))}
 }
 

@@ -42,7 +42,7 @@ func Files(p config.Paths, role cluster.NodeRole) (files []File) {
 func accessRules(p config.Paths, role cluster.NodeRole, owners Owners) (rules []accessRule) {
 	for _, rule := range fileTable(p, role, owners) {
 		paths := []string{rule.path}
-		if rule.alwaysRepair {
+		if rule.alwaysRepair && rule.ifLost != FromSpare { // the pattern would not match a lost file
 			paths, _ = filepath.Glob(rule.path) // the pattern is valid
 		}
 		for _, path := range paths {
@@ -101,7 +101,7 @@ func commonFiles(p config.Paths) []accessRule {
 	}
 	return append(rules, neverRefusing(
 		accessRule{path: p.FirewallBoot(), mode: 0o600, optional: true},
-		accessRule{path: p.Units(), mode: 0o600, optional: true, ifLost: Discarded},
+		accessRule{path: p.Units(), mode: 0o600, optional: true, ifLost: FromSpare},
 		accessRule{path: filepath.Join(p.Lib, "*.json"), mode: 0o600, optional: true},
 		accessRule{path: filepath.Join(p.Log, "*.log"), mode: 0o600, ownerOnly: true},
 	)...)

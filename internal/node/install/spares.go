@@ -128,6 +128,8 @@ func (f nodeFiles) deservesSpare(rule accessRule) bool {
 	switch rule.path {
 	case f.paths.Roster():
 		return checkJSON(rule.path) == nil
+	case f.paths.Units():
+		return fsx.ReadJSON(rule.path, new([]any)) == nil
 	case f.paths.SealingKey(), f.paths.SealedCAKey():
 		return canDecrypt(f, f.paths.SealedCAKey(), cluster.DecryptCAKey)
 	case f.paths.Secrets():

@@ -27,6 +27,7 @@ func startedTestNode(t *testing.T) config.Paths {
 	writeFile(t, p.Generation(), `{"own": {"number": 2}}`)
 	writeFile(t, p.Marks(), `{"runs": []}`)
 	writeFile(t, p.CAStep(), "3\n")
+	writeFile(t, p.Units(), `[{"unit": "haproxy.service"}]`)
 	_, err := checkDataNodeAccess(p)
 	must.Succeed(t, err)
 	return p

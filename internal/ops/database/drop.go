@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -88,12 +89,12 @@ func (create CreatePoint) dropDatabase(ctx context.Context, n *node.Node, r *ops
 }
 
 func reopenCommand(d sqladmin.Droppable) string {
-	return "pgha psql -c " + sqladmin.QuoteShell(d.Reopen())
+	return "pgha psql -c " + remedy.Quote(d.Reopen())
 }
 
 // undoCommands returns the shell commands that bring d back. Like those of earlier versions, they ask nothing, so a script can run them.
 func undoCommands(d sqladmin.Droppable, point string, dataNodes []string) []string {
-	commands := []string{"pgha restore --yes --to point:" + point + " --dropped-database " + sqladmin.QuoteShell(d.Name)}
+	commands := []string{"pgha restore --yes --to point:" + point + " --dropped-database " + remedy.Quote(d.Name)}
 	if d.HasLimit() { // the restore point has the limit that locked the clients out
 		commands = append(commands, reopenCommand(d))
 	}

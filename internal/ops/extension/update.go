@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -23,7 +24,7 @@ const updateSQL = `coalesce((SELECT CASE WHEN default_version <> extversion THEN
 
 // UpdateCommand returns the shell command that updates an extension.
 func UpdateCommand(database, name string) string {
-	return api.Printable("pgha db extension update " + sqladmin.QuoteShell(database) + " " + sqladmin.QuoteShell(name))
+	return api.Printable("pgha db extension update " + remedy.Quote(database) + " " + remedy.Quote(name))
 }
 
 func updateStatement(name string) string { return "ALTER EXTENSION " + quote(name) + " UPDATE" }

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/internal/model/cluster"
-	"pgha/internal/pg/sqladmin"
 )
 
 const maxDuration = 365 * 24 * time.Hour
@@ -74,7 +74,7 @@ func listChoices(present api.Conditions) string {
 	for _, f := range withoutNodes(present) {
 		choice := string(f.Code)
 		if f.Subject != "" {
-			choice += " " + sqladmin.QuoteShell(f.Subject)
+			choice += " " + remedy.Quote(f.Subject)
 		}
 		choices = append(choices, api.Printable(choice))
 	}

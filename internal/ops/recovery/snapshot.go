@@ -24,7 +24,7 @@ import (
 const (
 	maxSnapshotsPerKind  = 7
 	snapshotInterval     = 24 * time.Hour
-	snapshotPollInterval = time.Minute
+	snapshotPollInterval = 15 * time.Second
 
 	reasonDaily  = "daily"
 	reasonChange = "change"

@@ -6,15 +6,15 @@ import (
 	"strings"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/pg/collation"
-	"pgha/internal/pg/sqladmin"
 )
 
 func reindexCommand(database string) string {
-	return "pgha collation reindex " + sqladmin.QuoteShell(database)
+	return "pgha collation reindex " + remedy.Quote(database)
 }
 
 func describeMismatch(o collation.Order) string {

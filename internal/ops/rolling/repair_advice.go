@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/internal/base/wal"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/datacheck"
 	"pgha/internal/pg/patroni"
-	"pgha/internal/pg/sqladmin"
 )
 
 // restoreFacts are the inputs of [restoreAdvice].
@@ -146,7 +146,7 @@ func clusterCommands(mayHaveSpread bool, earlier earlierTarget) []string {
 
 func tableCommands(damage []datacheck.Finding, to string) (commands []string) {
 	for _, f := range damage {
-		table := " --database " + sqladmin.QuoteShell(f.Database) + " --table " + sqladmin.QuoteShell(f.Name)
+		table := " --database " + remedy.Quote(f.Database) + " --table " + remedy.Quote(f.Name)
 		command := api.Printable("  pgha restore --to " + to + table)
 		if f.Kind == datacheck.KindTable && !f.IsInMap() && !slices.Contains(commands, command) {
 			commands = append(commands, command)

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/base/remedy"
 )
 
 // A further login (pgha user create --acts-as) is a role with its own password whose sessions work as another user, the target.
@@ -36,7 +38,7 @@ func checkActsAs(ctx context.Context, dial Dial, u NewUser) error {
 		case target.superuser:
 			return refuse("%q is a superuser, not an application user: see pgha user list", u.ActsAs)
 		case target.actsAs != "":
-			return refuse("%q is itself a login of %s: use --acts-as %s", u.ActsAs, target.actsAs, QuoteShell(target.actsAs))
+			return refuse("%q is itself a login of %s: use --acts-as %s", u.ActsAs, target.actsAs, remedy.Quote(target.actsAs))
 		}
 		return checkNotLDAPUser(ctx, conn, u.ActsAs) // the new login's stored password would bypass the LDAP directory
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/internal/base/pgsession"
+	"pgha/internal/base/remedy"
 )
 
 // NewDatabase describes a database to create.
@@ -80,7 +81,7 @@ func checkCreateDatabase(ctx context.Context, conn *pgx.Conn, d NewDatabase) (ex
 			return false, err
 		}
 		if r.actsAs != "" {
-			return false, refuse("%q is a login of %s, and owns nothing itself: use --owner %s", d.Owner, r.actsAs, QuoteShell(r.actsAs))
+			return false, refuse("%q is a login of %s, and owns nothing itself: use --owner %s", d.Owner, r.actsAs, remedy.Quote(r.actsAs))
 		}
 	}
 	var owner, locale string

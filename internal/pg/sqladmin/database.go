@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgsession"
+	"pgha/internal/base/remedy"
 )
 
 // Dial connects to a database on the primary as the superuser. Functions that take a Dial close the connections they open.
@@ -27,7 +28,7 @@ func (r *Refusal) Error() string { return r.Message }
 func refuse(format string, args ...any) error { return &Refusal{fmt.Sprintf(format, args...)} }
 
 func refuseInvalid(database string) error {
-	return refuse("the database %q is invalid, because DROP DATABASE was interrupted: run pgha db drop %s", database, QuoteShell(database))
+	return refuse("the database %q is invalid, because DROP DATABASE was interrupted: run pgha db drop %s", database, remedy.Quote(database))
 }
 
 // withConn runs f on a new connection to database.

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgsession"
+	"pgha/internal/base/remedy"
 )
 
 // maxOwnedShown limits the objects that a refusal lists.
@@ -59,7 +60,7 @@ func checkOwnsNothing(ctx context.Context, conn *pgx.Conn, dial Dial, name strin
 		}
 		if len(objects) > 0 {
 			commands = append(commands,
-				fmt.Sprintf(`pgha psql -d %s -c 'REASSIGN OWNED BY %s TO OTHER_USER'`, QuoteShell(d), quoteIdent(name)))
+				fmt.Sprintf(`pgha psql -d %s -c 'REASSIGN OWNED BY %s TO OTHER_USER'`, remedy.Quote(d), quoteIdent(name)))
 		}
 	}
 	if len(owned) == 0 {

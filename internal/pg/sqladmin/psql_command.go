@@ -3,6 +3,8 @@ package sqladmin
 import (
 	"strings"
 	"unicode"
+
+	"pgha/internal/base/remedy"
 )
 
 // PsqlCommand returns a shell command that runs SQL in a database of the primary. sql is in UTF-8.
@@ -17,18 +19,10 @@ func PsqlCommand(database, sql string) string {
 	return "pgha psql -d " + QuoteReadably(database) + " -c " + QuoteReadably(sql)
 }
 
-// QuoteShell quotes a name for a shell if necessary.
-func QuoteShell(s string) string {
-	if newNamePattern.MatchString(s) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-}
-
-// QuoteReadably is like [QuoteShell], but prefers double quotes around a text that contains single ones.
+// QuoteReadably is like [remedy.Quote], but prefers double quotes around a text that contains single ones.
 func QuoteReadably(text string) string {
 	if !strings.Contains(text, "'") || strings.ContainsAny(text, "\"$`\\!") {
-		return QuoteShell(text)
+		return remedy.Quote(text)
 	}
 	return `"` + text + `"`
 }

@@ -46,8 +46,9 @@ func checkDisks(ctx context.Context, cfg config.File, p config.Paths) error {
 	ctx, cancel := context.WithTimeout(ctx, fillerTimeout)
 	defer cancel()
 	for _, dir := range slices.Sorted(maps.Keys(needs)) {
+		point := diskcheck.MountPoint(dir) // a full disk can be the reason why dir is missing
 		var disk syscall.Statfs_t
-		if syscall.Statfs(dir, &disk) != nil {
+		if syscall.Statfs(point, &disk) != nil {
 			continue
 		}
 		free := disk.Bavail * uint64(disk.Bsize)
@@ -56,13 +57,14 @@ func checkDisks(ctx context.Context, cfg config.File, p config.Paths) error {
 		if !lacksBytes && !lacksInodes {
 			continue
 		}
-		point := diskcheck.MountPoint(dir)
 		found := findFillers(ctx, point, func(path string, isDir bool) bool { return isNeeded(path, isDir, point, cfg, p) })
 		switch {
 		case lacksBytes && found.bytes >= min(disk.Blocks*uint64(disk.Bsize)/fillerShare, minFillerBytes):
 			return found.blameFile(point, needs[dir]-free)
 		case lacksInodes && found.count >= min(disk.Files/fillerShare, minFillerFiles) && !leadsToNode(found.dir, cfg, p):
 			return found.blameDirectory(point)
+		case lacksInodes: // the programs only say that no space is left, which df contradicts
+			return fmt.Errorf("the disk %s has no room for more files (inodes): delete files that you do not need, or enlarge it", point)
 		}
 	}
 	return nil

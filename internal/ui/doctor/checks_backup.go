@@ -7,9 +7,9 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/age"
+	"pgha/internal/base/remedy"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/patroni"
-	"pgha/internal/pg/sqladmin"
 )
 
 const checkRepository = "backup-store"
@@ -100,7 +100,7 @@ func decideRepository(o *Observation, f *Facts) verdict {
 		return verdict{}
 	}
 	if path := f.Store.FindDeniedPath(); path != "" {
-		remedy := "on each data node where postgres does not own this path: chown -h postgres: " + sqladmin.QuoteShell(path) +
+		remedy := "on each data node where postgres does not own this path: chown -h postgres: " + remedy.Quote(path) +
 			"; the directories above it must admit postgres too"
 		if b := o.backups(); b != nil && strings.HasPrefix(b.Store, "file:") {
 			remedy = "if id -u postgres differs between the data nodes, make it equal (pgha help backups); otherwise, " + remedy

@@ -38,7 +38,7 @@ type downFacts struct {
 	taken       *host.Listener // another program on the API port
 	exit        lastExit
 
-	foreground  bool // the host has no systemd
+	foreground  bool // the host has no systemd, or the node was set up with --no-service
 	unit        systemd.UnitState
 	unitErr     error
 	unitBinary  string // in pgha's own unit file
@@ -92,6 +92,7 @@ func (f *downFacts) readUnit(ctx context.Context) {
 			f.unit = next
 		}
 	}
+	f.foreground = f.unitErr == nil && f.unit.IsAbsent()
 	f.unitBinary = systemd.InstalledBinary()
 	f.dropIn = systemd.NewestDropIn(systemd.UnitName, f.unit.DropIns)
 	executable, _ := os.Executable() // without it, the advice names pgha

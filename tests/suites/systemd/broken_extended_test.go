@@ -16,10 +16,12 @@ import (
 	"strings"
 	"testing"
 	"text/tabwriter"
+	"time"
 
 	"pgha/internal/pg/pgbouncer"
 	"pgha/tests/kit/clustertest"
 	"pgha/tests/kit/machine"
+	"pgha/tests/kit/safety"
 )
 
 // brokenRun is one shard of the cases.
@@ -42,7 +44,7 @@ func TestBrokenHosts(t *testing.T) {
 	}
 	usual := machine.ExtraPackages
 	t.Cleanup(func() { machine.ExtraPackages = usual })
-	machine.ExtraPackages = append(slices.Clone(usual), "pgbouncer")
+	machine.ExtraPackages = append(slices.Clone(usual), "pgbouncer", "?name(^postgresql-[0-9]+-cron$)")
 	clustertest.Must(t, os.MkdirAll(string(r.results), 0o755))
 	for isDamaged := true; isDamaged; isDamaged = isDamaged && len(r.todo) > 0 {
 		isDamaged = false // also if the cluster cannot be created
@@ -80,6 +82,8 @@ func (r *brokenRun) tryOnOneCluster(t *testing.T) (isDamaged bool) {
 	if r.cases == nil {
 		r.plan(t, cs.brokenCases(t))
 	}
+	fixture := cs.loadFixture(timeoutContext(t, 10*time.Minute), t)
+	fixture.CommitPrepared(t) // status would report it as forgotten
 	for hasPooler := false; len(r.todo) > 0; {
 		trial := newBrokenTrial(t, cs, r.todo[0], promisedTime)
 		r.todo = r.todo[1:]
@@ -97,6 +101,9 @@ func (r *brokenRun) tryOnOneCluster(t *testing.T) (isDamaged bool) {
 		if trial.leftDamage {
 			t.Errorf("%s has left the cluster damaged", result.name)
 			return true
+		}
+		for _, host := range []string{"n1", "n2"} {
+			fixture.Check(t, safety.LostCommits, host, "--node", host)
 		}
 	}
 	return false
@@ -145,7 +152,7 @@ func countOutcomes(cases []brokenCase, outcomes map[string]string) string {
 	}
 	var text strings.Builder
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
-	columns := []string{healed, repaired, unnoticed, failed, absent, notRun}
+	columns := []string{healed, repaired, harmless, failed, absent, notRun}
 	fmt.Fprintln(table, "kind\thost\t"+strings.Join(columns, "\t"))
 	for _, row := range slices.Sorted(maps.Keys(counts)) {
 		fmt.Fprint(table, row)

@@ -187,12 +187,12 @@ func roleFaults(role string) []hostFault {
 	const hasRights = `test "$(rights)" = "$(cat rights)"`
 	faults := []hostFault{
 		{how: "nologin", inject: `sql -c "ALTER ROLE $role NOLOGIN"`, isWhole: hasRights, undo: `sql -c "ALTER ROLE $role LOGIN"`},
-		{how: "password", inject: `password >old; sql -c "ALTER ROLE $role PASSWORD 'another'"; password >new`,
-			isWhole: `now=$(password) && test "$now" != "$(cat new)"`, undo: `sql -c "ALTER ROLE $role PASSWORD '$(cat old)'"`},
 	}
-	// PostgreSQL neither drops nor demotes its first superuser.
+	// PostgreSQL neither drops nor demotes its first superuser. Its password belongs to the operator, and admits nobody.
 	if role != "postgres" {
 		faults = append(faults,
+			hostFault{how: "password", inject: `password >old; sql -c "ALTER ROLE $role PASSWORD 'another'"; password >new`,
+				isWhole: `now=$(password) && test "$now" != "$(cat new)"`, undo: `sql -c "ALTER ROLE $role PASSWORD '$(cat old)'"`},
 			hostFault{how: "dropped", inject: `revoke; sql -c "DROP ROLE $role"`, isWhole: hasRights},
 			hostFault{how: "stripped", isWhole: hasRights, inject: `revoke; sql -c "ALTER ROLE $role NOSUPERUSER NOREPLICATION"
 				for group in $(sql -c "SELECT roleid::regrole FROM pg_auth_members WHERE member = '$role'::regrole"); do

@@ -14,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/internal/base/apt"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/tests/kit/machine"
@@ -24,19 +25,17 @@ import (
 const (
 	// promisedTime is how long status may take to name the item.
 	promisedTime = time.Minute
-	// fileNoticeTime is how long a healthy cluster gets to miss a file. pgha checks its files when it starts.
-	fileNoticeTime = 5 * time.Second
 	// shutdownTime is how long a host may take to restart before its power is cut.
 	shutdownTime = 45 * time.Second
 )
 
 // The outcomes of a case.
 const (
-	healed    = "healed"    // without a command
-	repaired  = "repaired"  // by the printed commands
-	unnoticed = "unnoticed" // the cluster is healthy and serves clients, although the item is still broken
-	absent    = "absent"    // the host does not have the item
-	failed    = "failed"
+	healed   = "healed"   // without a command
+	repaired = "repaired" // by the printed commands
+	harmless = "harmless" // the item is optional, and the cluster works without it
+	absent   = "absent"   // the host does not have the item
+	failed   = "failed"
 )
 
 // brokenResult is the verdict on one case.
@@ -167,22 +166,13 @@ func (bt *brokenTrial) breakHost(ctx context.Context) error {
 // judge lets the operator recover the cluster, and returns the outcome.
 func (bt *brokenTrial) judge(ctx context.Context, op *operator) (string, error) {
 	booted := time.Now()
-	noticeTime := bt.limit
-	if bt.kind == kindFile {
-		noticeTime = fileNoticeTime
-	}
 	// A status may be healthy because pgha has not noticed the fault yet.
-	var healthy time.Time
 	for {
 		if err := op.recoverCluster(ctx); err != nil {
 			return failed, err
 		}
-		if healthy.IsZero() {
-			healthy = time.Now()
-			bt.transcript.add("all nodes are healthy")
-		}
 		isWhole := bt.shell(ctx, bt.isWhole) == nil
-		if !isWhole && time.Since(healthy) < noticeTime && time.Since(booted) < bt.limit {
+		if !isWhole && time.Since(booted) < bt.limit {
 			poll.Sleep(ctx, time.Second)
 			continue
 		}
@@ -196,8 +186,10 @@ func (bt *brokenTrial) judge(ctx context.Context, op *operator) (string, error) 
 			return repaired, bt.checkNaming(op.followed, booted)
 		case isWhole:
 			return healed, nil
+		case bt.item == apt.LegacyZonesPackage:
+			return harmless, nil
 		}
-		return unnoticed, nil
+		return failed, errors.New("the item is still broken, and status does not name it")
 	}
 }
 

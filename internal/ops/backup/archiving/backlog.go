@@ -1,6 +1,7 @@
 package archiving
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -8,22 +9,14 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/pgdata"
 	"pgha/internal/base/wal"
 	"pgha/internal/ops/backup/dates"
 )
 
-// SegmentSize returns a data directory's WAL segment size, which is an initdb option.
+// SegmentSize returns a data directory's WAL segment size, which is an initdb option, or the default if it is unknown.
 func SegmentSize(dataDir string) uint64 {
-	entries, err := os.ReadDir(filepath.Join(dataDir, "pg_wal"))
-	if err != nil {
-		return wal.DefaultSegmentSize
-	}
-	for _, e := range entries {
-		if st, err := e.Info(); err == nil && wal.IsSegmentName(e.Name()) && st.Size() > 0 {
-			return uint64(st.Size())
-		}
-	}
-	return wal.DefaultSegmentSize
+	return cmp.Or(pgdata.ReadSegmentSize(dataDir), wal.DefaultSegmentSize)
 }
 
 // Backlog returns a primary's archiving progress. It reads archive_status, and so needs neither a connection nor the repository.

@@ -17,10 +17,10 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgsession"
+	"pgha/internal/base/remedy"
 	"pgha/internal/ops/restore/datadirs"
 	"pgha/internal/ops/restore/external"
 	"pgha/internal/pg/patroni"
-	"pgha/internal/pg/sqladmin"
 )
 
 // Every recovery deletes the files of unlogged relations, and an undo has two: its own, and Patroni's start as a standby.
@@ -137,7 +137,7 @@ func (s *Server) exportUnlogged(ctx context.Context) (notes []string, err error)
 		}
 		if info, err := os.Lstat(file); err == nil && info.Size() > 0 {
 			notes = append(notes, fmt.Sprintf("the rows of unlogged tables were saved. Load them on this node, then delete the file: "+
-				"pgha psql -d %s < %s", sqladmin.QuoteShell(database), sqladmin.QuoteShell(file)))
+				"pgha psql -d %s < %s", remedy.Quote(database), remedy.Quote(file)))
 		}
 	}
 	_, err = s.eachRelationFile(heldPrefix+"*", func(root *os.Root, dir, name string) error { return root.Remove(dir + name) })

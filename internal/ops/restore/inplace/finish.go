@@ -87,7 +87,10 @@ func (s *stage) awaitReplicas(ctx context.Context, primary string) error {
 		if ctx.Err() != nil {
 			return err
 		}
-		if err != nil {
+		switch {
+		case errors.Is(err, ops.ErrKeepsFailing), errors.Is(err, ops.ErrCopyFails):
+			s.run.Report("%s is not replicating: %v", m.Name, err)
+		case err != nil:
 			s.run.Report("%s is not replicating yet. A running rebuild continues automatically; otherwise run pgha reinit %s: "+
 				"see pgha status", m.Name, m.Name)
 		}
