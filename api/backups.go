@@ -26,6 +26,8 @@ type BackupOnRequest struct {
 	// Identity replaces the key with the managed identity of each Azure VM. ClientID selects one of several identities.
 	Identity bool   `json:"identity,omitempty"`
 	ClientID string `json:"client_id,omitempty"`
+	// HostKey confirms an SSH server: it holds the fingerprint of its host key, as ssh-keygen -l prints it.
+	HostKey string `json:"host_key,omitempty"`
 	// At is the daily backup time ("02:00"), Full the days of full backups ("sun,wed") and Keep the retention in days. Empty
 	// fields keep their current values.
 	At   string `json:"at,omitempty"`

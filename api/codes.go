@@ -216,6 +216,7 @@ const (
 	CodeBackupSettings       Code = "backup_settings"
 	CodeBackupIdentity       Code = "backup_identity"
 	CodeBackupCopies         Code = "backup_copies"
+	CodeBackupReplica        Code = "backup_replica"
 	CodeBackupState          Code = "backup_state"
 	CodeBackupHeartbeat      Code = "backup_heartbeat"
 	CodeRecoveryBundle       Code = "recovery_bundle"
@@ -468,6 +469,7 @@ var componentCodes = []CodeInfo{
 	warning(CodeBackupIdentity, "renewing the SAS of a [managed identity](backups.md#managed-identity-on-azure), for a day or without a valid SAS").
 		label("managed identity for backups"),
 	warning(CodeBackupCopies, "placing backups on the nodes' disks").label("copies on the nodes' disks").title("local backup copies"),
+	warning(CodeBackupReplica, "using the off-site repository from a replica, while the primary can").label("backups after a failover"),
 	warning(CodeBackupState, "storing the cluster's state with a backup").label("cluster's state beside the backup").title("cluster state backup"),
 	warning(CodeBackupHeartbeat, "writing the periodic commit for point-in-time recovery").label("heartbeat for backups"),
 	warning(CodeRecoveryBundle, "refreshing the recovery bundle"),

@@ -41,15 +41,16 @@ func backupCommand() *cli.Command {
 				Name: "on", ArgsUsage: "[STORE]",
 				Usage: "enable backups and WAL archiving, and take the first backup",
 				UsageText: "pgha backup on   # on the data nodes' own disks\n" +
+					"pgha backup on sftp://USER@HOST/PATH   # on any SSH server\n" +
 					"pgha backup on --keep 30 azure://ACCOUNT/CONTAINER   # asks for the key",
 				Description: "Without STORE, backups are kept on the data nodes' own disks and are lost with these hosts.\n" +
-					"STORE is the backup repository: file:///DIRECTORY (mounted on all data nodes), " +
-					"azure://ACCOUNT/CONTAINER[/PATH]\n" +
-					"or s3://BUCKET[/PATH]?region=REGION. For compatible storage such as MinIO, add endpoint=HOST.",
+					"STORE is the backup repository: sftp://USER@HOST[:PORT]/PATH, file:///DIRECTORY (mounted on all data nodes),\n" +
+					"azure://ACCOUNT/CONTAINER[/PATH] or s3://BUCKET[/PATH]?region=REGION. For MinIO and the like, add endpoint=HOST.",
 				Flags: append([]cli.Flag{
 					&cli.StringFlag{Name: "key-file", Usage: "read the repository's access key (S3: ID:SECRET) from `FILE`, " +
 						"- for standard input",
-						DefaultText: "prompt"},
+						DefaultText: "prompt; for SFTP, pgha's own key"},
+					&cli.StringFlag{Name: hostKeyFlag, Usage: "trust the SSH server whose host key has this `FINGERPRINT`"},
 					&cli.BoolFlag{Name: "identity", Usage: "use the Azure VMs' managed identity instead of a key"},
 					&cli.StringFlag{Name: "client-id", Usage: "with --identity: the identity's client `ID`, if the VM has several"},
 					&cli.StringFlag{Name: "at", Usage: "take the daily backup after `TIME`, in the host's time zone",
@@ -103,7 +104,7 @@ func printBackups(w io.Writer, b *api.Backups, now time.Time) {
 
 func runBackupOn(c *cli.Context) error {
 	if c.NArg() > 1 {
-		return errors.New("backup on takes one STORE at most: file:///DIRECTORY, azure://ACCOUNT/CONTAINER or s3://BUCKET?region=REGION")
+		return errors.New("backup on takes one STORE at most: " + pgbackrest.StoreForms)
 	}
 	req := api.BackupOnRequest{At: c.String("at"), Full: c.String("full"), Keep: c.Int("keep"),
 		Identity: c.Bool("identity"), ClientID: c.String("client-id")}
@@ -134,6 +135,11 @@ func runBackupOn(c *cli.Context) error {
 	} else if c.String("key-file") != "" {
 		return errors.New("a directory has no key: leave out --key-file")
 	}
+	hostKey, err := hostKeyToConfirm(c, repo)
+	if err != nil {
+		return err
+	}
+	req.HostKey = hostKey
 	if c.Bool("restart") {
 		restarted, err := enableArchiving(c)
 		if err != nil {
@@ -237,7 +243,7 @@ func readRepoKey(ctx context.Context, file string, kind pgbackrest.Kind) (string
 		return "", errors.New("--key-file takes a file name, not the key: save the key in a file, or use - for standard input")
 	case file != "":
 		text, err = textfile.Read(file)
-	case !isTerminal(os.Stdin):
+	case !isTerminal(os.Stdin), kind == pgbackrest.SFTP:
 		return "", nil
 	default:
 		question := "Account key, SAS token, SAS URL or connection string (empty keeps the current key): "
@@ -262,6 +268,10 @@ func parseRepoKey(text string, kind pgbackrest.Kind) (id, secret string, err err
 	}
 	if kind == pgbackrest.Azure {
 		secret, err = pgbackrest.ParseAzureKey(text)
+		return "", secret, err
+	}
+	if kind == pgbackrest.SFTP {
+		secret, err = pgbackrest.ParseSSHKey(text)
 		return "", secret, err
 	}
 	id, text, ok := strings.Cut(text, ":")

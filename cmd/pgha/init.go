@@ -42,6 +42,7 @@ func initCommand() *cli.Command {
 			&cli.StringFlag{Name: "key-file", Usage: "with --restore-file: read the repository's current access key (S3: " +
 				"ID:SECRET) from `FILE`",
 				DefaultText: "from the recovery key"},
+			&cli.StringFlag{Name: hostKeyFlag, Usage: "with --restore-file: the `FINGERPRINT` of the SSH server's new host key"},
 			&cli.BoolFlag{Name: "identity", Usage: "with --restore-file: use this Azure VM's managed identity for the repository"},
 			&cli.StringFlag{Name: "client-id", Usage: "with --identity: the identity's client `ID`, if the VM has several"},
 			&cli.StringFlag{Name: "to", Usage: "with --restore-file: the `TIME` to restore to, such as \"2026-12-21 14:02:59+00\"",
@@ -73,8 +74,8 @@ func runInit(c *cli.Context, s *setup.Setup) error {
 	if c.IsSet("to") || c.IsSet("as") || c.IsSet("key-file") {
 		return errors.New("--to, --as and --key-file require --restore-file: a new cluster has no backups")
 	}
-	if c.IsSet("identity") || c.IsSet("client-id") {
-		return errors.New("--identity and --client-id need --restore-file: for a new cluster, pass them to pgha backup on STORE")
+	if c.IsSet("identity") || c.IsSet("client-id") || c.IsSet(hostKeyFlag) {
+		return errors.New("--host-key, --identity and --client-id need --restore-file: for a new cluster, pass them to pgha backup on STORE")
 	}
 	if c.IsSet("store") {
 		return errors.New("--store needs --restore-file: set a new cluster's backup repository with pgha backup on STORE")

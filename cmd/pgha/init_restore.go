@@ -41,8 +41,9 @@ func runInitRestore(c *cli.Context, s *setup.Setup) error {
 	}
 	s.Command = describeRestoreCommand(c)
 	return s.Restore(c.Context, setup.RestoreOptions{
-		NodeOptions: nodeOptions(c), Key: key, StoreMoved: c.IsSet("store"), NewStoreKey: c.IsSet("key-file") || c.Bool("identity"),
-		To: c.String("to"), Clone: c.IsSet("as"), CloneName: c.String("as"), StoreTime: storeTime,
+		NodeOptions: nodeOptions(c), Key: key, StoreMoved: c.IsSet("store"),
+		NewStoreKey: c.IsSet("key-file") || c.Bool("identity") || c.IsSet(hostKeyFlag),
+		To:          c.String("to"), Clone: c.IsSet("as"), CloneName: c.String("as"), StoreTime: storeTime,
 	})
 }
 
@@ -88,7 +89,11 @@ func readRecoveryKey(c *cli.Context) (key recoverybundle.RecoveryKey, err error)
 			return key, fmt.Errorf("--store: %w", err)
 		}
 	}
-	return withRepoKey(c, key)
+	key, err = withRepoKey(c, key)
+	if err != nil {
+		return key, err
+	}
+	return withHostKey(c, key)
 }
 
 func isDirectory(path string) bool {
@@ -119,7 +124,11 @@ func withRepoKey(c *cli.Context, key recoverybundle.RecoveryKey) (recoverybundle
 	if err != nil {
 		return key, err
 	}
-	key.Secrets.Key.ID, key.Secrets.Key.Secret, err = parseRepoKey(text, repo.Kind)
+	id, secret, err := parseRepoKey(text, repo.Kind)
+	if repo.Kind == pgbackrest.SFTP {
+		id = key.Secrets.Key.ID // the host key stays
+	}
+	key.Secrets.Key = pgbackrest.Key{ID: id, Secret: secret}
 	return key, err
 }
 

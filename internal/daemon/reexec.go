@@ -39,7 +39,7 @@ func (d *Daemon) upgradeDeps() upgrade.Deps {
 			keys := []string{"other firewall", "source address", hostfirewall.NetworkProblem, subjectCause, api.CodePrimaryPath.Label()}
 			keys = append(keys, floating.HostProblems...)
 			keys = append(keys, databases.SlotProblems...)
-			keys = append(keys, databases.LockoutProblem)
+			keys = append(keys, databases.LockoutProblem, api.CodeBackupReplica.Label())
 			keys = append(keys, startcheck.HostProblems...)
 			if d.databases != nil {
 				keys = append(keys, d.databases.DependencyProblemKeys()...)

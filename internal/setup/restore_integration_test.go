@@ -36,12 +36,14 @@ func TestRestoreWithRotatedStoreKey(t *testing.T) {
 	store := objectstore.New(t, objectstore.S3, "/acme/")
 	store.Serve(l, cert)
 	store.AcceptOnlyKey("new")
+	must.Succeed(t, os.Remove(ca)) // a blank host has the CA only in the recovery key
 
 	k := recoverybundle.RecoveryKey{Store: "s3://acme?region=here&style=path&endpoint=localhost:" + port + "&ca=" + ca, ClusterID: "ID",
-		Secrets: settings.Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{ID: "old", Secret: "secret"}},
+		Secrets: settings.Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{ID: "old", Secret: "secret"}, CA: authority},
 		State:   make([]byte, len(cluster.SealingKey{}))}
 	for id, want := range map[string]string{
-		"old": "refuses the key: the key is wrong, has expired, or lacks write permission. Give a valid access key with --key-file FILE",
+		"old": "refuses the key: the key is wrong, has expired, or lacks write permission (the server says: InvalidAccessKeyId: no). " +
+			"Give a valid access key with --key-file FILE",
 		"new": "has no backup of this cluster", // the empty repository was listed
 	} {
 		h := newFakeHost(t)

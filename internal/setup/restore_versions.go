@@ -46,7 +46,7 @@ func (r *restoreRun) adviseStoreTime(err error) error {
 	if failure, ok := errors.AsType[*pgbackrest.Error](err); ok && !failure.IsUnreadable() {
 		return err
 	}
-	if store, invalid := pgbackrest.ParseStore(r.Key.Store); invalid != nil || store.Kind == pgbackrest.Directory {
+	if store, invalid := pgbackrest.ParseStore(r.Key.Store); invalid != nil || !store.Kind.IsObjectStorage() {
 		return err
 	}
 	if r.StoreTime.IsZero() {

@@ -29,6 +29,7 @@ type Container struct {
 	ServiceURL    string // of the account's Blob service, without a trailing slash
 	Account, Name string
 	CAFile        string // "" means the system's CAs
+	CA            string // certificates in PEM that replace CAFile, or ""
 }
 
 // SAS is a user delegation shared access signature for one container.
@@ -61,7 +62,11 @@ func (c Container) requestDelegationKey(ctx context.Context, token string, now t
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if c.CAFile != "" {
 		config.RootCAs = x509.NewCertPool()
-		if pem, err := os.ReadFile(c.CAFile); err != nil || !config.RootCAs.AppendCertsFromPEM(pem) {
+		certificates := []byte(c.CA)
+		if c.CA == "" {
+			certificates, _ = os.ReadFile(c.CAFile) // reported like an empty file
+		}
+		if !config.RootCAs.AppendCertsFromPEM(certificates) {
 			return nil, fmt.Errorf("the repository's CA file %s is missing or holds no certificate: copy it to this host", c.CAFile)
 		}
 	}

@@ -30,6 +30,8 @@ type Config struct {
 
 	LockDir   string // belongs to the user that runs pgBackRest
 	Processes int    // parallel copy processes
+	// SideFileDir is the directory of [Config.WriteSideFiles].
+	SideFileDir string
 
 	// SSHCommand is the program that pgBackRest runs in place of SSH; see [ParseRemoteRequest].
 	SSHCommand string
@@ -56,6 +58,8 @@ type Repo struct {
 	// Passphrase encrypts the repository and cannot be changed. It is empty for an unencrypted node-local repository.
 	Passphrase string
 	Key        Key
+	// CA holds the certificates that replace the file in the store's URL, or is empty; see [Store.TrustedCA].
+	CA string
 	// RetentionDays is the PITR window. It applies only to an operator's own pgbackrest expire; see [Runner.Backup].
 	RetentionDays int
 	// CIFS selects the repository type that creates no symbolic links; see [Store.NeedsCIFS].
@@ -64,10 +68,10 @@ type Repo struct {
 	Full bool
 }
 
-// Key is an access key for object storage.
+// Key is an access key for object storage or an SSH server.
 type Key struct {
-	ID     string // S3 only, except in an [IdentityKey]
-	Secret string // S3 secret, Azure account key or SAS token
+	ID     string // of an S3 key or an [IdentityKey]; for SFTP, the fingerprint of the server's host key
+	Secret string // S3 secret, Azure account key, SAS token or private SSH key
 }
 
 // hostRE matches a node name.
@@ -87,8 +91,12 @@ func (r Repo) validate() error {
 	check(r.Host == "" || (r.Store.Kind == Directory && hostRE.MatchString(r.Host)),
 		"a repository on another host must be a directory and have a valid host name")
 	check(r.Passphrase == "" || isConfigValue(r.Passphrase), "the passphrase has a leading or trailing space, or a control character")
-	if r.Store.Kind != Directory {
-		check(r.Passphrase != "", "an external repository must be encrypted, but there is no passphrase")
+	check(r.Store.Kind == Directory || r.Passphrase != "", "an external repository must be encrypted, but there is no passphrase")
+	if r.Store.Kind == SFTP {
+		check(r.Key.Secret != "", "the SSH key is missing")
+		check(fingerprintInHex(r.Key.ID) != "", "the host key of the SSH server is not confirmed")
+	}
+	if r.Store.Kind.IsObjectStorage() {
 		check(isConfigValue(r.Key.Secret), "the key of the repository is missing, or holds a line break")
 		check(r.Store.Kind != S3 || isConfigValue(r.Key.ID), "the ID of the repository's key is missing, or holds a line break")
 	}
@@ -132,7 +140,7 @@ func (c Config) Render() (string, error) {
 	b.WriteString("# Written by pgha: changes are lost.\n[global]\n")
 	for _, r := range c.Repos {
 		if !r.Full {
-			r.render(set)
+			r.render(set, c.SideFileDir)
 		}
 	}
 	set("cmd-ssh", c.SSHCommand)
@@ -178,7 +186,7 @@ func (c Config) renderFullRepos(b *strings.Builder, set func(name string, value 
 }
 
 // render sets the options of a repository.
-func (r Repo) render(set func(name string, value any)) {
+func (r Repo) render(set func(name string, value any), fileDir string) {
 	s, number := r.Store, fmt.Sprintf("repo%d-", r.Number)
 	option := func(name string, value any) { set(number+name, value) }
 	option("host", r.Host)
@@ -190,9 +198,15 @@ func (r Repo) render(set func(name string, value any)) {
 			option(kind+"-uri-style", "path")
 		}
 		option("storage-port", port)
-		option("storage-ca-file", s.CA)
+		if r.CA == "" {
+			option("storage-ca-file", s.CA)
+		} else {
+			option("storage-ca-file", sideFilePath(fileDir, r.CA))
+		}
 	}
 	switch s.Kind {
+	case SFTP:
+		r.renderSFTP(option, fileDir)
 	case Directory:
 		if r.CIFS {
 			option("type", "cifs")

@@ -5,7 +5,7 @@
 //
 //   - Failures are never silent. pgBackRest exits successfully for a damaged or unreadable repository and for missing WAL; this
 //     package reports errors or gaps.
-//   - Data is encrypted before it leaves the host, and sent over verified TLS.
+//   - Data is encrypted before it leaves the host, and sent over verified TLS or SSH.
 //   - Command lines and errors contain no secrets, and no bytes decrypted with a wrong passphrase.
 //   - WAL is never dropped to free space: archive-push-queue-max is not set, because it reports dropped WAL as archived.
 package pgbackrest

@@ -3,6 +3,7 @@ package pgbackrest
 import (
 	"errors"
 	"fmt"
+	"html"
 	"regexp"
 	"strconv"
 	"strings"
@@ -26,7 +27,7 @@ type Error struct {
 func (e *Error) Error() string { return e.Message }
 
 // IsKeyRejected reports whether a different access key might succeed.
-func (e *Error) IsKeyRejected() bool { return e.Message == msgKeyRejected }
+func (e *Error) IsKeyRejected() bool { return strings.HasPrefix(e.Message, msgKeyRejected) }
 
 // DeniedPath returns the path that the user postgres may not access, if that is why a command failed with err. Otherwise it returns "".
 func DeniedPath(err error) string {
@@ -58,6 +59,11 @@ func (e *Error) IsBlockMapUnreadable() bool { return blockMapRE.MatchString(e.Ou
 var blockMapRE = regexp.MustCompile(`(?m)ERROR: \[(029|055|095)\]: raised from local-|raised from local-\d+ protocol: unexpected eof$`)
 
 const msgKeyRejected = "the repository refuses the key: the key is wrong, has expired, or lacks write permission"
+
+const (
+	sshKeyRejected    = "the SSH server refuses the user or the key; its log has the reason"
+	msgSSHKeyRejected = sshKeyRejected + ". To see the line for authorized_keys, run pgha backup on with this URL and --dry-run"
+)
 
 const (
 	msgHierarchicalNamespace = "the storage account has a hierarchical namespace (Data Lake Storage), in which pgBackRest cannot list " +
@@ -101,6 +107,18 @@ const unexplained = ""
 // errorRules are tried in order. Patterns come first, because all archiving failures share one exit status and only the text has
 // the cause. A certificate that cannot be verified is a CryptoError too.
 var errorRules = []errorRule{
+	{0, re(`'sftp' is not allowed for|not built with SFTP|invalid option 'repo\d+-sftp`), msgNoSFTP},
+	{0, re(`configured fingerprint \(repo-sftp-host-fingerprint\)`), "the SSH server's host key has changed, so nothing is sent to it: " +
+		"to compare and accept the new key, run pgha backup on with this URL"},
+	{0, re(`public key authentication failed`), msgSSHKeyRejected},
+	{0, re(`init libssh2_sftp session`), "the SSH server admits the key, but starts no SFTP: enable that for this user"},
+	{0, re(`unable to [^\n]*sftp error \[3\]`), "the SSH server denies access ({line}): create the directory for that user; " +
+		"in a chroot, name its path from there"},
+	// OpenSSH has one code for a full disk, an exceeded quota and an I/O error.
+	{0, re(`unable to (write|sync|close|open|create) [^\n]*sftp error \[(4|14|15)\]`),
+		"the SSH server cannot write ({line}): check its free space and the user's quota first"},
+	{0, re(`TLS error \[[^\n]*(wrong version number|unknown protocol|packet length too long|record layer failure)`),
+		"the repository's server does not use TLS on that port ({line}), and pgBackRest needs it: give the server a certificate"},
 	{0, re(`unable to get local issuer certificate|self.signed certificate`),
 		"the repository's certificate is signed by an unknown CA: add ca=FILE"},
 	{0, re(`unable to find hostname .* in certificate`), "the repository's certificate is for another name: " +
@@ -193,6 +211,9 @@ func newError(command string, code int, output string) *Error {
 		expanded := string(rule.pattern.ExpandString(nil, rule.message, output, match))
 		e.Message = strings.Replace(expanded, quotedLine, quoteCause(line), 1)
 	}
+	if reason := serverReason(output); reason != "" {
+		e.Message += " (the server says: " + reason + ")"
+	}
 	if rule.pattern == deniedActionRE {
 		e.deniedPath = findDeniedPath(output)
 	}
@@ -248,16 +269,28 @@ func ArchiveGetError(log string) error {
 var (
 	// queryRE matches the text of a failed query, which has several lines. PostgreSQL's reason follows it.
 	queryRE = regexp.MustCompile(`(unable to \w+ query) '(?s:.*?)': `)
-	// exchangeRE matches the headers and the content of a failed HTTP request, and captures the store's code for the error.
-	exchangeRE = regexp.MustCompile(`(?s)\s*\*\*\* Path/Query \*\*\*(?:.*?<Code>(\w+)</Code>)?.*`)
+	// exchangeRE matches the headers and the content of a failed HTTP request.
+	exchangeRE = regexp.MustCompile(`(?s):?\s*\*\*\* Path/Query \*\*\*.*`)
+	// reasonRE matches the code of an error of S3 or Azure, and the first line of its message.
+	reasonRE = regexp.MustCompile(`<Code>([\w.]{1,100})</Code>(?:\s*<Message>([^<\n]{1,300}))?`)
 	// adviceRE matches pgBackRest's hints and its warning about the retention. They are guesses, or name options that pgha sets.
 	adviceRE = regexp.MustCompile(`(?m)^( *HINT: |.*WARN: option '\S+retention).*\n?`)
 	levelRE  = regexp.MustCompile(`ERROR: \[\d+\]: |WARN: `)
 )
 
+// serverReason returns what S3 or Azure has answered to a failed request, or "".
+func serverReason(output string) string {
+	match := reasonRE.FindStringSubmatch(output)
+	if match == nil {
+		return ""
+	}
+	message := strings.TrimRight(sanitize(html.UnescapeString(match[2])), ". ")
+	return strings.TrimSuffix(match[1]+": "+strings.ReplaceAll(message, "\n", " "), ": ")
+}
+
 // quoteCause returns the words of output that state the cause. For an error of one repository, that is a warning or a nested error.
 func quoteCause(output string) string {
 	output = queryRE.ReplaceAllString(output, "$1: ")
-	output = exchangeRE.ReplaceAllString(output, " $1")
+	output = exchangeRE.ReplaceAllString(output, "")
 	return levelRE.ReplaceAllString(run.Excerpt(adviceRE.ReplaceAllString(output, "")), "")
 }

@@ -38,7 +38,7 @@ func TestErrorKeepsItsCauseAndGuessesNone(t *testing.T) {
 			"FATAL:  role \"postgres\" is not permitted to log in\nERROR: [056]: unable to find primary cluster", "permitted to log in", "primary"},
 		{49, "ERROR: [049]: unable to get address for 'store': [-2] Name or service not known", "'store': [-2] Name or service", "ERROR"},
 		{39, "ERROR: [039]: HTTP request failed with 400:\n *** Path/Query ***:\n GET /\n x-amz-date: 1\n <Error><Code>InvalidRegion</Code>",
-			"failed with 400: InvalidRegion", "x-amz"},
+			"failed with 400 (the server says: InvalidRegion)", "x-amz"},
 		{57, "ERROR: [057]: unable to execute query 'select\n1': ERROR:  out of memory", "query: ERROR: out of memory", "select"},
 	} {
 		if got := newError("restore", c.code, c.output).Error(); !strings.Contains(got, c.cause) || strings.Contains(got, c.absent) {

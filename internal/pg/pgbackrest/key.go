@@ -150,11 +150,14 @@ func (s Store) Container() azure.Container {
 	return azure.Container{ServiceURL: "https://" + address, Account: s.Account, Name: s.Bucket, CAFile: s.CA}
 }
 
-// ExplainRejection replaces the error for a rejected key if k is a managed identity whose SAS is new. Azure issues a user
+// ExplainRejection replaces the error for a rejected key if k is an SSH key, or a managed identity whose SAS is new. Azure issues a user
 // delegation key also to roles that cannot read or write.
 func (k Key) ExplainRejection(err error) error {
-	if e, ok := errors.AsType[*Error](err); ok && k.IsIdentity() && e.IsKeyRejected() {
+	switch e, ok := errors.AsType[*Error](err); {
+	case ok && k.IsIdentity() && e.IsKeyRejected():
 		return &Error{Code: e.Code, Message: azure.ErrMissingRole.Error(), Output: e.Output}
+	case ok && e.Message == msgSSHKeyRejected:
+		return &Error{Code: e.Code, Message: sshKeyRejected + ". " + k.HowToAuthorize(), Output: e.Output}
 	}
 	return err
 }

@@ -21,7 +21,14 @@ const (
 	Directory Kind = "file"  // local or mounted
 	Azure     Kind = "azure" // Blob Storage
 	S3        Kind = "s3"    // Amazon S3 or compatible
+	SFTP      Kind = "sftp"  // any SSH server
 )
+
+// StoreForms lists the URLs of all kinds, for messages.
+const StoreForms = "sftp://USER@HOST/PATH, azure://ACCOUNT/CONTAINER, s3://BUCKET?region=REGION or file:///DIRECTORY"
+
+// IsObjectStorage reports whether the store needs an access key from its provider, and can keep versions of its files.
+func (k Kind) IsObjectStorage() bool { return k == Azure || k == S3 }
 
 // Store is the storage location that holds repositories: a directory, container or bucket. It contains no secret.
 type Store struct {
@@ -31,8 +38,9 @@ type Store struct {
 	Account string // Azure only
 	Bucket  string // S3 bucket or Azure container
 	Region  string // S3 only
+	User    string // SFTP only
 
-	// Endpoint is the server's host name, with a port unless it is 443; "" means the provider's default.
+	// Endpoint is the server's host name, with a port unless it is the usual one; "" means the provider's default.
 	Endpoint string
 	// PathStyle puts the bucket or account in the request path instead of the host name.
 	PathStyle bool
@@ -48,24 +56,30 @@ var (
 	endpointRE = regexp.MustCompile(`^([A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?\.)*[A-Za-z]([A-Za-z0-9-]*[A-Za-z0-9])?(:[1-9][0-9]{0,4})?$`)
 )
 
-// ParseStore parses azure://ACCOUNT/CONTAINER[/PATH], s3://BUCKET[/PATH]?region=REGION or file:///DIRECTORY. The first two also
-// accept endpoint=HOST[:PORT], style=path and ca=FILE.
+// ParseStore parses azure://ACCOUNT/CONTAINER[/PATH], s3://BUCKET[/PATH]?region=REGION, sftp://USER@HOST[:PORT]/PATH or
+// file:///DIRECTORY. The first two also accept endpoint=HOST[:PORT], style=path and ca=FILE.
 func ParseStore(text string) (Store, error) {
-	if !strings.HasPrefix(text, "file:") && LooksLikeKey(text) {
+	if scpFormRE.MatchString(text) {
+		return Store{}, errors.New("name an SSH server's directory without a colon before the path: " + sftpForm)
+	}
+	if !strings.HasPrefix(text, "file:") && !strings.HasPrefix(text, "sftp:") && LooksLikeKey(text) {
 		return Store{}, errors.New("the repository URL must not contain a key: use azure://ACCOUNT/CONTAINER, " +
 			"and pass the key with --key-file FILE")
 	}
 	u, err := url.Parse(text)
 	if err != nil {
 		// The error of net/url repeats the text, which may hold a key.
-		return Store{}, errors.New("the repository URL is invalid: use azure://ACCOUNT/CONTAINER, " +
-			"s3://BUCKET?region=REGION or file:///DIRECTORY")
-	}
-	if u.User != nil || u.Fragment != "" {
-		return Store{}, errors.New("the repository URL must not contain a key: enter the key at the prompt, or pass it in a file")
+		return Store{}, errors.New("the repository URL is invalid: use " + StoreForms)
 	}
 	s := Store{Kind: Kind(u.Scheme), Path: u.Path}
+	if (u.User != nil || u.Fragment != "") && (s.Kind.IsObjectStorage() || s.Kind == Directory) {
+		return Store{}, errors.New("the repository URL must not contain a key: enter the key at the prompt, or pass it in a file")
+	}
 	switch s.Kind {
+	case SFTP:
+		if err := s.parseSFTP(u); err != nil {
+			return Store{}, err
+		}
 	case Directory:
 		if u.Host != "" {
 			return Store{}, fmt.Errorf("a directory URL needs three slashes: file:///%s%s", u.Host, u.Path)
@@ -79,10 +93,10 @@ func ParseStore(text string) (Store, error) {
 		s.Bucket = u.Host
 	default:
 		hint := fmt.Sprintf("not %q", u.Scheme+"://") // the rest may contain a key
-		if u.Scheme == "" {
+		if u.Scheme == "" && u.User == nil {
 			hint = fmt.Sprintf("such as file:///%s", strings.TrimPrefix(cmp.Or(u.Path, "mnt/backups"), "/"))
 		}
-		return Store{}, fmt.Errorf("a repository URL is azure://ACCOUNT/CONTAINER, s3://BUCKET?region=REGION or file:///DIRECTORY, %s", hint)
+		return Store{}, fmt.Errorf("a repository URL is %s, %s", StoreForms, hint)
 	}
 	s.Path = path.Clean(cmp.Or(s.Path, "/"))
 	query, err := url.ParseQuery(u.RawQuery)
@@ -118,6 +132,8 @@ func (s Store) String() string {
 		u.Host, u.Path = s.Account, path.Join("/", s.Bucket, s.Path)
 	case S3:
 		u.Host, u.Path = s.Bucket, strings.TrimSuffix(s.Path, "/")
+	case SFTP:
+		u.User, u.Host = url.User(s.User), s.Endpoint
 	}
 	query := url.Values{}
 	for name, value := range map[string]string{"region": s.Region, "endpoint": s.Endpoint, "ca": s.CA} {
@@ -146,6 +162,8 @@ func (s Store) Validate() error {
 	case Directory:
 		errs = append(errs, check(s.Path != "/", "name a directory of its own for backups, such as file:///srv/backups"))
 		return errors.Join(errs...)
+	case SFTP:
+		return errors.Join(append(errs, s.validateSFTP())...)
 	case Azure:
 		errs = append(errs, check(accountRE.MatchString(s.Account),
 			"%q is not an Azure storage account name: use 3 to 24 lowercase letters and digits", s.Account),
@@ -157,6 +175,9 @@ func (s Store) Validate() error {
 			check(regionRE.MatchString(s.Region), "%q is not a region: add ?region=REGION", s.Region))
 	default:
 		errs = append(errs, fmt.Errorf("unknown repository type %q", s.Kind))
+	}
+	if strings.Contains(s.Endpoint, "://") {
+		return errors.New("write the endpoint without a scheme, as HOST or HOST:PORT; the server must use TLS, so http is impossible")
 	}
 	return errors.Join(append(errs,
 		check(s.Endpoint == "" || endpointRE.MatchString(s.Endpoint),

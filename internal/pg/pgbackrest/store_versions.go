@@ -21,7 +21,7 @@ const msgTooManyVersions = "this pgBackRest cannot read a directory that has mor
 
 // CheckVersionsReadable returns an error unless this release of pgBackRest can read an earlier state of the store.
 func (s Store) CheckVersionsReadable(release string) error {
-	if s.Kind == Directory {
+	if !s.Kind.IsObjectStorage() {
 		return errors.New("a directory has no earlier versions: restore a snapshot of its file system, and name that with --store")
 	}
 	if slices.Compare(parseRelease(release), parseRelease(firstVersionsRelease)) < 0 {

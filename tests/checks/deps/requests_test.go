@@ -38,6 +38,9 @@ type guard struct {
 // guards has an entry for each addition that the released version rejects. The test prints the key.
 var guards = map[string]guard{
 	"operation restore .allow_data_loss":    {"main.restoreCommand", "allowLossFlag"},
+	"operation backup-on .host_key":         {"main.hostKeyToConfirm", "hostKeyFlag"},
+	"task try-backup-store .secrets.ca":     {"enable.secretsForPeers", "RequireOneVersion"},
+	"task prove-repository .secrets.ca":     {"enable.secretsForPeers", "RequireOneVersion"},
 	"route GET /v1/replay":                  {"assets/launcher/pgha_replay.py", "NOT_FOUND"},
 	"task find-database-copies":             {"integrity.continueOn", "isOlderVersion"},
 	"task find-unreadable-files":            {"rolling.decideVerifiable", "Version"},

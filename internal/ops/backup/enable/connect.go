@@ -40,7 +40,7 @@ type ConnectResponse struct {
 // connectFromAllNodes runs [ConnectTask] on all data nodes, first on the primary, which initializes the repository. All must
 // reach the same repository: a mount may be missing on a node. It returns the other reachable nodes.
 func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, c change) (reachable []cluster.Member, err error) {
-	req := ConnectRequest{Settings: c.next.Settings, Secrets: c.next.Secrets, Create: !c.keyOnly}
+	req := ConnectRequest{Settings: c.next.Settings, Secrets: secretsForPeers(n, c.next), Create: !c.keyOnly}
 	if c.keyOnly {
 		r.Report("%s: testing the key", c.primary.Name)
 	} else {
@@ -97,9 +97,12 @@ func (e *Enabler) ConnectRepo(ctx context.Context, req ConnectRequest) (out Conn
 			return out, err
 		}
 	}
+	if err := store.CheckRelease(pgbackrest.InstalledRelease(ctx)); err != nil {
+		return out, cluster.Errorf(cluster.CodeConflict, "%s", err)
+	}
 	key := req.Secrets.Key
 	if key.IsIdentity() {
-		if err := e.repos.RenewSAS(ctx, repository.SASScope{Store: req.Settings.Store, Key: key}); err != nil {
+		if err := e.repos.RenewSAS(ctx, repository.NewSASScope(req.Settings.Store, req.Secrets)); err != nil {
 			return out, cluster.Errorf(cluster.CodeConflict, "%s", err)
 		}
 		e.n.Wake() // the SAS in use may have been revoked

@@ -41,9 +41,9 @@ func (e *Enabler) PlanEnable(ctx context.Context, n *node.Node, req api.BackupOn
 	slices.Sort(nodes)
 	if c.keyOnly {
 		step := fmt.Sprintf("The new key is tested from %s and replaces the old key.", strings.Join(nodes, " and "))
-		return api.Plan{Title: "Access " + c.next.Settings.Store + " with a new key", Steps: []string{step}}, nil
+		return api.Plan{Title: "Access " + c.next.Settings.Store + " with a new key", Steps: append(sshSteps(c.next), step)}, nil
 	}
-	p := api.Plan{Title: "Keep backups " + c.next.DescribeLocation()}
+	p := api.Plan{Title: "Keep backups " + c.next.DescribeLocation(), Steps: sshSteps(c.next)}
 	if c.next.Secrets.Key.IsIdentity() {
 		p.Steps = append(p.Steps, "Each data node obtains access with its VM's managed identity, through Azure's metadata service.")
 	}

@@ -51,9 +51,16 @@ func (e *Enabler) preflight(ctx context.Context, n *node.Node, req api.BackupOnR
 		}
 	}
 	out.before, out.rev = before, rev
+	req, err = withSSHKeys(ctx, n, before, req)
+	if err != nil {
+		return out, err
+	}
 	out.next, out.unchanged, err = applyRequest(before, req, time.Now())
 	if err != nil {
 		return out, err
+	}
+	if ca := readStorableCA(n, req.Store); ca != "" && ca != out.next.Secrets.CA {
+		out.next.Secrets.CA, out.next.KeyShown, out.unchanged = ca, time.Time{}, false // the recovery key changes
 	}
 	if err := checkIdentitySupport(ctx, n, before, out.next); err != nil {
 		return out, err

@@ -58,7 +58,7 @@ func decideProbeLevel(before, next settings.Stored) probeLevel {
 // probeFromAllNodes tests the repository from the reachable replicas, and then from the primary, whose test can take long.
 func probeFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, c change, replicas []cluster.Member) error {
 	for _, m := range append(replicas, c.primary) {
-		req := ProbeRequest{Settings: c.next.Settings, Secrets: c.next.Secrets, Level: probeAccess}
+		req := ProbeRequest{Settings: c.next.Settings, Secrets: secretsForPeers(n, c.next), Level: probeAccess}
 		if m.Name == c.primary.Name {
 			req.Level = c.probe
 		}

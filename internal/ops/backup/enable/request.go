@@ -38,7 +38,15 @@ func applyRequest(before settings.Stored, req api.BackupOnRequest, now time.Time
 	if err := pgbackrest.CheckIdentity(store.Kind, req.Identity, req.ClientID, req.Key != ""); err != nil {
 		return refuse("%s", err)
 	}
+	if err := pgbackrest.CheckNoHostKey(req.HostKey); err != nil && store.Kind != pgbackrest.SFTP {
+		return refuse("%s", err)
+	}
+	if former, err := pgbackrest.ParseStore(before.Settings.Store); err != nil || former.CA != store.CA {
+		next.Secrets.CA = "" // it belongs to the former file
+	}
 	switch {
+	case store.Kind == pgbackrest.SFTP: // withSSHKeys has checked both
+		next.Secrets.Key = pgbackrest.Key{ID: req.HostKey, Secret: req.Key}
 	case req.Identity:
 		next.Secrets.Key = pgbackrest.IdentityKey(req.ClientID)
 	case store.Kind == pgbackrest.Directory:
@@ -69,19 +77,25 @@ func applyRequest(before settings.Stored, req api.BackupOnRequest, now time.Time
 	return next, next == before, nil
 }
 
-// isKeyChangeOnly reports whether next differs from before only in the access key.
+// isKeyChangeOnly reports whether next differs from before only in the access key or the CA.
 func isKeyChangeOnly(before, next settings.Stored) bool {
-	keyChanged := next.Secrets.Key != before.Secrets.Key
-	next.Secrets.Key, next.KeyShown = before.Secrets.Key, before.KeyShown
+	keyChanged := next.Secrets.Key != before.Secrets.Key || next.Secrets.CA != before.Secrets.CA
+	next.Secrets.Key, next.Secrets.CA, next.KeyShown = before.Secrets.Key, before.Secrets.CA, before.KeyShown
 	return before.On && keyChanged && next == before
 }
 
 // firstPassphrase returns the passphrase for all repositories of a cluster that has stored none yet.
 // It is derived instead of random, so that a repeated command opens the repository that a failed attempt created.
 func firstPassphrase(n *node.Node) (string, error) {
-	key, err := hkdf.Key(sha256.New, n.EncryptionKey[:], []byte(n.State.ClusterID), "repository passphrase", 26)
+	key, err := deriveSecret(n, "repository passphrase", 26)
+	return hex.EncodeToString(key), err
+}
+
+// deriveSecret returns the same bytes on each data node of a cluster.
+func deriveSecret(n *node.Node, purpose string, length int) ([]byte, error) {
+	secret, err := hkdf.Key(sha256.New, n.EncryptionKey[:], []byte(n.State.ClusterID), purpose, length)
 	if err != nil {
-		return "", fmt.Errorf("derive the repository passphrase: %w", err)
+		return nil, fmt.Errorf("derive the %s: %w", purpose, err)
 	}
-	return hex.EncodeToString(key), nil
+	return secret, nil
 }

@@ -38,8 +38,8 @@ type RecoveryKey struct {
 // keyPrefix starts a recovery key. Its number increases with every incompatible format.
 const keyPrefix = "pgharecovery1_"
 
-// maxKeyFragments is enough for a key that was wrapped at 20 characters.
-const maxKeyFragments = 100
+// maxKeyFragments is enough for a key with the largest CA that was wrapped at 20 characters.
+const maxKeyFragments = 1600
 
 // keyEncoding has letters and digits only: a double click selects the whole key.
 var keyEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
@@ -90,7 +90,7 @@ func (k RecoveryKey) OpenRepository(dir, dataDir string, user *syscall.Credentia
 	if err != nil {
 		return pgbackrest.Runner{}, 0, err
 	}
-	if store.CA != "" {
+	if store.CA != "" && k.Secrets.CA == "" {
 		if _, err := os.Stat(store.CA); err != nil {
 			return pgbackrest.Runner{}, 0, cluster.Errorf(cluster.CodeConflict,
 				"the repository's CA file %s is missing on this host: copy it to that path", store.CA)
@@ -101,16 +101,18 @@ func (k RecoveryKey) OpenRepository(dir, dataDir string, user *syscall.Credentia
 			"there is no directory %s: mount the backup repository there, or name its new location with --store", store.Path)
 	}
 	locks := filepath.Join(dir, "locks")
-	text, err := pgbackrest.Config{
+	c := pgbackrest.Config{
 		Repos: []pgbackrest.Repo{{Number: repository.External, Store: store, ID: k.ClusterID,
-			Passphrase: k.Secrets.Passphrase, Key: k.Secrets.Key, RetentionDays: settings.MaxRetentionDays}},
-		DataDir: dataDir, SocketDir: dir, Port: config.Default().Ports.Postgres, LockDir: locks, Processes: host.CPUs(),
-	}.Render()
+			Passphrase: k.Secrets.Passphrase, Key: k.Secrets.Key, CA: store.TrustedCA(k.Secrets.CA), RetentionDays: settings.MaxRetentionDays}},
+		DataDir: dataDir, SocketDir: dir, Port: config.Default().Ports.Postgres, LockDir: locks, Processes: host.CPUs(), SideFileDir: dir,
+	}
+	text, err := c.Render()
 	if err != nil {
 		return pgbackrest.Runner{}, 0, err
 	}
 	path := filepath.Join(dir, "pgbackrest.conf")
-	err = errors.Join(fsx.MakeDir(locks, 0o700, int(user.Uid), int(user.Gid)), fsx.WriteFile(path, []byte(text), 0o640, 0, int(user.Gid)))
+	err = errors.Join(fsx.MakeDir(locks, 0o700, int(user.Uid), int(user.Gid)), c.WriteSideFiles(int(user.Gid)),
+		fsx.WriteFile(path, []byte(text), 0o640, 0, int(user.Gid)))
 	return pgbackrest.Runner{Config: path, User: user}, repository.External, err
 }
 
@@ -125,12 +127,17 @@ func (k RecoveryKey) MovedTo(location string, hasKey bool) (RecoveryKey, error) 
 	if err != nil {
 		return k, err
 	}
-	isSameServer := to.Kind == from.Kind && to.Account == from.Account && to.Endpoint == from.Endpoint
+	isSameServer := to.IsSameServer(from)
+	if to.CA != from.CA {
+		k.Secrets.CA = to.ReadCA()
+	}
 	switch {
 	case to.Kind == pgbackrest.Directory:
 		k.Secrets.Key = pgbackrest.Key{}
 	case k.Local:
 		return k, errors.New("local backups are read from a directory: copy or mount them, and name it as file:///PATH")
+	case to.Kind == pgbackrest.SFTP && !isSameServer && (hasKey || from.Kind == pgbackrest.SFTP):
+		k.Secrets.Key.ID = "" // the former host key; a login discloses nothing of the private key
 	case !hasKey && !isSameServer:
 		// A SAS token would be disclosed to the other server.
 		return k, fmt.Errorf("the recovery key has no access key for %s: add --key-file FILE, or --identity on Azure", to)
@@ -145,7 +152,7 @@ func (k RecoveryKey) WithSAS(ctx context.Context, configDir string) (RecoveryKey
 	if !k.Secrets.Key.IsIdentity() {
 		return k, nil
 	}
-	sas, err := repository.SASScope{Store: k.Store, Key: k.Secrets.Key}.Request(ctx, configDir)
+	sas, err := repository.NewSASScope(k.Store, k.Secrets).Request(ctx, configDir)
 	if err != nil {
 		return k, cluster.Errorf(cluster.CodeConflict, "%s\nWithout a managed identity, pass an access key with --key-file FILE", err)
 	}

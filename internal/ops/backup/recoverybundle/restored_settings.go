@@ -46,6 +46,9 @@ func (k RecoveryKey) restoredSettings(v settings.Stored, edited bool, now time.T
 				v.Former[i].Secrets.Key = k.Secrets.Key // the lost VMs' identity is replaced everywhere
 			}
 		}
+		if v.Settings.Store != k.Store || k.Secrets.CA != "" { // a key from 0.6.0 has no CA
+			v.Secrets.CA = k.Secrets.CA
+		}
 		v.Settings.Store, v.Secrets.Key, v.KeyShown = k.Store, k.Secrets.Key, time.Time{}
 	case isCurrentKey && v.KeyShown.IsZero(): // the operator has just used the key, and so need not be asked to save it
 		v.KeyShown = now

@@ -42,7 +42,7 @@ func (a *Access) openEngine() (Engine, int) {
 	return a.Runner(a.n.Paths.BackupConf()), repo
 }
 
-// Dir returns the directory of the current repository. ok is false for object storage.
+// Dir returns the directory of the current repository. ok is false for object storage and SSH servers.
 func (a *Access) Dir() (dir string, ok bool) {
 	v, _ := a.settings.Get()
 	if v.Settings.Store == "" {

@@ -25,7 +25,7 @@ func composeConfig(n *node.Node, s settings.Settings, secrets settings.Secrets, 
 		Repos:   disks,
 		DataDir: n.Config.Postgres.DataDir, SocketDir: n.Paths.PostgresSocket(), Port: n.Config.Ports.Postgres,
 		LockDir: n.Paths.BackupRun(), Processes: copyProcesses(host.CPUs(), pgbackrest.Directory),
-		SSHCommand: n.Paths.BackupConnect(),
+		SSHCommand: n.Paths.BackupConnect(), SideFileDir: n.Paths.Backup(),
 	}
 	if s.Store == "" {
 		for _, r := range disks {
@@ -43,7 +43,7 @@ func composeConfig(n *node.Node, s settings.Settings, secrets settings.Secrets, 
 		return pgbackrest.Config{}, 0, errors.New("an external repository must be encrypted, but there is no passphrase")
 	}
 	c.Repos = []pgbackrest.Repo{{Number: External, Store: store, ID: n.State.ClusterID,
-		Passphrase: secrets.Passphrase, Key: secrets.Key, RetentionDays: s.RetentionDays()}}
+		Passphrase: secrets.Passphrase, Key: secrets.Key, CA: store.TrustedCA(secrets.CA), RetentionDays: s.RetentionDays()}}
 	c.Repos[0].CIFS = store.NeedsCIFS()
 	c.Processes = copyProcesses(host.CPUs(), store.Kind)
 	return c, External, nil
@@ -100,6 +100,11 @@ func (a *Access) WriteConfig(path string, v settings.Stored, modify func(*pgback
 		return 0, err
 	}
 	if err := a.writeIfChanged(a.n.Paths.BackupConnect(), a.connectScript(), 0o755); err != nil {
+		return 0, err
+	}
+	a.sideFilesMu.Lock()
+	defer a.sideFilesMu.Unlock()
+	if err := c.WriteSideFiles(int(a.User().Gid)); err != nil {
 		return 0, err
 	}
 	return repo, a.writeIfChanged(path, text, 0o640)

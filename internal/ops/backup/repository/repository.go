@@ -53,6 +53,8 @@ type Access struct {
 	settings  *settings.Cache
 	sas       sasCache
 	prepareMu sync.Mutex // held while a local repository is created or a stanza is upgraded
+	// sideFilesMu keeps a new side file until the configuration that names it is written.
+	sideFilesMu sync.Mutex
 }
 
 // New returns an Access. It starts no background work.

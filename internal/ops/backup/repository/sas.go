@@ -24,10 +24,16 @@ const sasRequestTimeout = 20 * time.Second
 type SASScope struct {
 	Store string         `json:"store"`
 	Key   pgbackrest.Key `json:"key"`
+	CA    string         `json:"ca,omitempty"`
+}
+
+// NewSASScope returns the scope of a repository's URL and secrets.
+func NewSASScope(store string, secrets settings.Secrets) SASScope {
+	return SASScope{Store: store, Key: secrets.Key, CA: secrets.CA}
 }
 
 func sasScopeOf(s settings.Stored) SASScope {
-	return SASScope{Store: s.Settings.Store, Key: s.Secrets.Key}
+	return NewSASScope(s.Settings.Store, s.Secrets)
 }
 
 // Request obtains a new SAS from Azure. configDir is pgha's configuration directory.
@@ -42,7 +48,9 @@ func (s SASScope) Request(ctx context.Context, configDir string) (azure.SAS, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, sasRequestTimeout)
 	defer cancel()
-	return metadata.NewSAS(ctx, s.Key.ClientID(), store.Container())
+	container := store.Container()
+	container.CA = store.TrustedCA(s.CA)
+	return metadata.NewSAS(ctx, s.Key.ClientID(), container)
 }
 
 // The ages of a SAS, as fractions of its lifetime of 6 days.

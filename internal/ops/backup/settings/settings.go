@@ -93,4 +93,6 @@ func (s Settings) DescribeSchedule() string {
 type Secrets struct {
 	Passphrase string         `json:"passphrase"` // of the repository; it cannot be changed
 	Key        pgbackrest.Key `json:"key"`
+	// CA holds the certificates of the URL's ca=FILE, so that a new host does not need that file.
+	CA string `json:"ca,omitempty"`
 }
