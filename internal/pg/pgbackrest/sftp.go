@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -37,7 +38,7 @@ func (s *Store) parseSFTP(u *url.URL) error {
 	if u.RawQuery != "" || u.Fragment != "" {
 		return errors.New("an SSH server has no options: use " + sftpForm + ", and write ? as %3F and # as %23 in a path")
 	}
-	if u.Path == "" || strings.HasPrefix(u.Path, "/~") {
+	if u.Path == "" || strings.HasPrefix(path.Clean(u.Path), "/~") {
 		return errors.New("name the directory by its whole path, as the command pwd of sftp prints it: " + sftpForm)
 	}
 	s.User, s.Endpoint = u.User.Username(), strings.TrimSuffix(strings.ToLower(u.Host), ":22")

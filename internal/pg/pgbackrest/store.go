@@ -134,6 +134,7 @@ func (s Store) String() string {
 		u.Host, u.Path = s.Bucket, strings.TrimSuffix(s.Path, "/")
 	case SFTP:
 		u.User, u.Host = url.User(s.User), s.Endpoint
+		return u.String()
 	}
 	query := url.Values{}
 	for name, value := range map[string]string{"region": s.Region, "endpoint": s.Endpoint, "ca": s.CA} {

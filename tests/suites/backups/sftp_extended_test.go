@@ -33,17 +33,18 @@ func TestSFTP(t *testing.T) {
 		r.MustFail(t, "n1", []string{"backup", "on", "--yes", r.nas.plainURL()}, "2.49 or later", "file:///DIRECTORY")
 		return
 	}
+	if !t.Run("set-up", r.setUp) {
+		t.Fatalf("the log of sshd:\n%s", r.nas.shell(t, "tail -n 20 "+sshDir+"/log"))
+	}
 	for _, step := range []struct {
 		name string
 		run  func(*testing.T)
 	}{
-		{"set-up", r.setUp}, {"chroot", r.moveIntoChroot}, {"restore", r.restoreInPlace}, {"full server", r.fillServer},
+		{"chroot", r.moveIntoChroot}, {"restore", r.restoreInPlace}, {"full server", r.fillServer},
 		{"hung server", r.failOverWhileServerHangs}, {"changed host key", r.changeHostKey}, {"replica cut off", r.cutOffReplica},
 		{"expiry", r.expireBackups}, {"lost hosts", r.loseAllHosts},
 	} {
-		if !t.Run(step.name, step.run) {
-			t.Fatalf("the log of sshd:\n%s", r.nas.shell(t, "tail -n 20 "+sshDir+"/log"))
-		}
+		t.Run(step.name, step.run)
 	}
 }
 
@@ -61,8 +62,10 @@ func (r sftpRig) setUp(t *testing.T) {
 	term.Type(t, "y\r")
 	term.AwaitExit(t)
 	r.AwaitRestorable(t, "n1")
-	if starts := r.nas.shell(t, `find "$1" -type f -exec head -qc 8 {} + | fold -w 8 | sort -u`, sshDisk); starts != "Salted__" {
-		t.Errorf("not every file is encrypted: %q", starts)
+	// Unencrypted, a file would begin like one of pgBackRest's own, or with the mark of zstd.
+	starts := r.nas.shell(t, `find "$1" -type f -exec od -An -N4 -tx1 {} ';'`, sshDisk)
+	if starts == "" || strings.Contains(starts, "5b 62 61 63") || strings.Contains(starts, "28 b5 2f fd") {
+		t.Errorf("not every file is encrypted; they begin with:\n%s", starts)
 	}
 }
 
