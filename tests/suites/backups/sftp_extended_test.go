@@ -100,7 +100,8 @@ func (r sftpRig) restoreInPlace(t *testing.T) {
 func (r sftpRig) fillServer(t *testing.T) {
 	r.nas.shell(t, `mount -o remount,size=$(( $(du -sk "$1" | cut -f 1) + 20000 ))k "$1"; cat /dev/zero >"$1/filler" || true`, sshDisk)
 	r.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
-		r.MustFail(t, "n1", []string{"backup", "now", "--full"}, "cannot write", "free space")
+		r.MustFail(t, "n1", []string{"backup", "on", "--yes", r.nas.jailedURL() + "/other"}, "cannot write", "free space")
+		r.MustFail(t, "n1", []string{"backup", "now", "--full"}, "WAL does not arrive")
 		r.AwaitCommit(t, w)
 		r.RequireNoClientErrors(t, w)
 	})
