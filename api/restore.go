@@ -88,6 +88,8 @@ type RestoreRequest struct {
 	Offline bool `json:"offline,omitzero"`
 	// AllowDataLoss restores the latest state even if a newer copy is known, which the restore cannot use.
 	AllowDataLoss bool `json:"allow_data_loss,omitzero"`
+	// RequestID is chosen by a script. A retry with the same value starts no second restore.
+	RequestID string `json:"request_id,omitzero"`
 	// Asked is when the operator issued the command; zero means now. Targets such as "10 min ago" are relative to it, however
 	// long the confirmation prompt takes.
 	Asked time.Time `json:"asked,omitzero"`

@@ -25,6 +25,10 @@ var restoreTimeoutFlag = &cli.DurationFlag{Name: "timeout", DefaultText: noTimeo
 var discardFlag = &cli.BoolFlag{Name: "discard", Usage: "overwrite the current data, if there is no space for a second copy: " +
 	"data that is not in the backup repository is lost"}
 
+// requestIDFlag tells a retry from a new request. An older daemon refuses a request that has it.
+var requestIDFlag = &cli.StringFlag{Name: "request-id",
+	Usage: "for scripts: a retry with the same `ID` follows or resumes this restore, and does nothing once it has finished"}
+
 func restoreCommand() *cli.Command {
 	return &cli.Command{
 		Name: "restore", Usage: "restore a table, a read-only copy or the whole cluster to an earlier time",
@@ -50,7 +54,7 @@ func restoreCommand() *cli.Command {
 			discardFlag,
 			&cli.BoolFlag{Name: "offline", Usage: "stop the cluster before the copy, so that it accepts no writes that are then discarded"},
 			&cli.BoolFlag{Name: allowLossFlag.Name, Usage: "restore to latest without a primary, even if a node is known to have newer commits"},
-			restoreTimeoutFlag, yesFlag, jsonFlag, dryRunFlag,
+			requestIDFlag, restoreTimeoutFlag, yesFlag, jsonFlag, dryRunFlag,
 		},
 		Action: func(c *cli.Context) error {
 			switch {
@@ -58,6 +62,10 @@ func restoreCommand() *cli.Command {
 				return errors.New("restore needs a target time, for example: pgha restore --to \"2026-12-21 14:02:59+00\" --beside")
 			case c.Bool("offline") && slices.ContainsFunc([]string{"beside", "table", "dropped-database"}, c.IsSet):
 				return errors.New("only a restore of the whole cluster stops it: leave out --offline")
+			case c.IsSet(requestIDFlag.Name) && slices.ContainsFunc([]string{"beside", "table", "dropped-database"}, c.IsSet):
+				return errors.New("only a restore of the whole cluster discards writes when it is repeated: leave out --request-id")
+			case c.IsSet(requestIDFlag.Name) && c.String(requestIDFlag.Name) == "": // a script's unset variable
+				return errors.New("--request-id is empty: give a name such as the ID of your job")
 			case c.IsSet("dropped-database"):
 				return restoreDatabase(c)
 			case c.IsSet("table"): // an empty name must not restore the whole cluster
@@ -67,6 +75,7 @@ func restoreCommand() *cli.Command {
 			case !c.Bool("beside"):
 				req := api.RestoreRequest{To: c.String("to"), Discard: c.Bool("discard"), Offline: c.Bool("offline"), Asked: time.Now()}
 				req.AllowDataLoss = c.Bool(allowLossFlag.Name)
+				req.RequestID = c.String(requestIDFlag.Name)
 				return restoreCluster(c, req)
 			case c.Bool("discard"):
 				return errors.New("with --beside nothing is overwritten: leave out --discard")

@@ -14,6 +14,8 @@ func TestRestoreTableFlags(t *testing.T) {
 		"--to latest --table a --table b":           "one table",
 		"--to latest --dropped-database= --discard": "one whole database",
 		"--dropped-database a undo":                 "drop that table or database",
+		"--to latest --table a --request-id job":    "leave out --request-id",
+		"--to latest --request-id=":                 "--request-id is empty",
 		"--table a undo":                            "drop that table",
 	} {
 		err := newApp().RunContext(t.Context(), strings.Fields("pgha restore --dry-run "+args))

@@ -51,6 +51,7 @@ func (r *Run) takeOver(earlier record) {
 		rec.Actor, rec.Automatic, rec.Started = earlier.Actor, earlier.Automatic, earlier.Started
 		rec.Command, rec.Continue, rec.Nodes = earlier.Command, earlier.Continue, earlier.Nodes
 		rec.Left, rec.ResumePoint = earlier.Left, earlier.ResumePoint
+		rec.RequestIDs = earlier.RequestIDs
 	})
 }
 

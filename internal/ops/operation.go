@@ -40,7 +40,8 @@ type Spec struct {
 	// Unfinished, if set, returns the work that is left, or nil. It only reads memory. See [Resumable].
 	Unfinished func(resumePoint json.RawMessage) *Unfinished
 
-	stallLimit time.Duration // see Quick and Patient
+	stallLimit time.Duration                    // see Quick and Patient
+	requestID  func(req json.RawMessage) string // see Once
 }
 
 // Implement returns the Spec that serves op. The optional plan describes the steps of run, or returns the refusal that run

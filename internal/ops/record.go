@@ -21,6 +21,8 @@ type record struct {
 	ResumePoint json.RawMessage `json:"resume_point,omitempty"`
 	// Unseen is set if the operation ended with no command attached.
 	Unseen bool `json:"unseen,omitempty"`
+	// RequestIDs are those of the requests that have started or resumed the operation: see [Once].
+	RequestIDs []string `json:"request_ids,omitempty"`
 
 	rev int64 // of the key; 0 if it was not read from etcd
 }

@@ -17,7 +17,8 @@ import (
 const (
 	// RecordPrefix is the etcd prefix of the records. It lies outside the keys whose changes trigger a reconcile pass.
 	RecordPrefix = "/pgha-operations/"
-	// maxResults limits the ended operations of operators, and separately those of pgha, which would otherwise displace them.
+	// maxResults limits the ended operations of operators. Those of pgha and those with a request ID count separately, so that no
+	// group displaces another.
 	maxResults = 50
 	// saveInterval is how often a changed step is stored.
 	saveInterval  = 5 * time.Second
@@ -153,13 +154,15 @@ func (r *Runner) awaitSaved(run *Run) {
 
 // expiredRecords returns the results beyond maxResults, from records that are sorted newest first.
 func expiredRecords(all []record) (expired []record) {
-	kept := map[bool]int{}
+	type group struct{ isAutomatic, hasRequestID bool }
+	kept := map[group]int{}
 	for _, rec := range all {
 		if rec.IsOpen() {
 			continue
 		}
-		kept[rec.Automatic]++
-		if kept[rec.Automatic] > maxResults {
+		g := group{rec.Automatic, len(rec.RequestIDs) > 0}
+		kept[g]++
+		if kept[g] > maxResults {
 			expired = append(expired, rec)
 		}
 	}
@@ -182,13 +185,19 @@ func (r *Runner) deleteExpired(ctx context.Context, all []record) error {
 
 // knownRecords adds to the stored records what etcd does not have yet: this node's changes, and the operations that its peers report.
 func (r *Runner) knownRecords(ctx context.Context) []record {
+	all, _ := r.readKnownRecords(ctx) // an operation may have stopped the etcd member
+	return all
+}
+
+// readKnownRecords is like knownRecords, but also returns the error that has kept it from the stored records.
+func (r *Runner) readKnownRecords(ctx context.Context) ([]record, error) {
 	var unsaved []record
 	for _, run := range r.localRuns() { // before the read, so that a record that is saved meanwhile is in one of the two
 		if rec, _, isSaved := run.saveState(); !isSaved || rec.State == api.OperationRunning {
 			unsaved = append(unsaved, rec)
 		}
 	}
-	all, _ := r.storedRecords(ctx) // an operation may have stopped the etcd member
+	all, err := r.storedRecords(ctx)
 	for _, rec := range unsaved {
 		if i := indexOf(all, rec.ID); i < 0 {
 			all = slices.Insert(all, 0, rec)
@@ -204,5 +213,5 @@ func (r *Runner) knownRecords(ctx context.Context) []record {
 			}
 		}
 	}
-	return all
+	return all, err
 }

@@ -57,6 +57,8 @@ func (r *request) serve() (end api.OperationLine) {
 		defer context.AfterFunc(r.requester, func() { cancel(errRequestGone) })()
 	}
 	earlier, work := r.findEarlier(ctx)
+	// This comes second, so that an operation that ends between the two reads counts as completed.
+	completed, refusal := r.findCompleted(ctx)
 	followed := decideAttach(r.OperationRequest, earlier.Operation, work != nil)
 	if r.Timeout > 0 || followed == "" { // a followed operation has its own limit
 		var stop context.CancelFunc
@@ -64,6 +66,10 @@ func (r *request) serve() (end api.OperationLine) {
 		defer stop()
 	}
 	switch {
+	case refusal != nil:
+		end = newLastLine(nil, refusal, nil)
+	case completed.ID != "":
+		end = r.replyCompleted(ctx, completed)
 	case r.DryRun && followed != "":
 		end = newLastLine(planToFollow(earlier), nil, nil)
 	case r.DryRun:
@@ -163,6 +169,7 @@ func (r *request) start(ctx context.Context, earlier record, work *Unfinished) a
 	if work != nil {
 		run.takeOver(earlier)
 	}
+	run.change(func(rec *record) { rec.addRequestID(r.requestID()) })
 	if work != nil && work.Watches { // the command itself would start the work again
 		spec.Run = func(ctx context.Context, _ *node.Node, run *Run, _ json.RawMessage) (any, error) {
 			return work.Run(ctx, run)

@@ -51,6 +51,7 @@ func New(n *node.Node, deps Deps) *Service {
 func (s *Service) Operation() ops.Spec {
 	c := s.coordinator
 	spec := ops.Implement(api.OpRestore, ops.DataNode|ops.Lock|ops.ReplicaOutage, c.planInPlace, c.restoreInPlace)
+	spec = ops.Once(spec, func(req api.RestoreRequest) string { return req.RequestID })
 	return ops.Resumable(ops.Long(spec, inPlaceCommand), c.unfinished)
 }
 
