@@ -30,6 +30,9 @@ DELIVERY_SECONDS = 5
 CLEANUP_ATTEMPTS = 5
 # The status names a directory with this file (Go package programs).
 KEPT_MARKER = 'pgha_kept'
+# A disk that is this full, and has less than AMPLE_BYTES free, costs local backups (Go package diskuse).
+LOW_PERCENT = 85
+AMPLE_BYTES = 10 << 30
 
 
 class NotRewound(Exception):
@@ -111,19 +114,25 @@ def tablespaces(data_dir: str) -> list[Path]:
     return [path for paths in locations if major or len(paths) == 1 for path in paths]
 
 
+def margin(total: int) -> int:
+    """Returns the space that a copy must leave free on a file system of this size, as node.AdmitCopy does for pgha reinit."""
+    return min(total - total // 100 * LOW_PERCENT + 1, AMPLE_BYTES)
+
+
 def require_free_space(data_dir: str) -> None:
-    """Raises OSError unless each file system has free space for a second copy of its data, plus 10%."""
+    """Raises OSError unless each file system has room for a second copy of its data."""
     needed: dict[int, int] = {}
     for location in [Path(data_dir)] + tablespaces(data_dir):
         size, device = 0, location.stat().st_dev
         for parent, directories, files in os.walk(location):
             directories[:] = [name for name in directories if name not in ('pg_wal', 'pgsql_tmp')]
             size += sum(os.lstat(os.path.join(parent, name)).st_size for name in files)
-        needed[device] = needed.get(device, 0) + size + size // 10
-        free = shutil.disk_usage(location).free
-        if free < needed[device]:
+        needed[device] = needed.get(device, 0) + size
+        usage = shutil.disk_usage(location)
+        required = needed[device] + margin(usage.total)
+        if usage.free < required:
             raise OSError('no room for a second copy: %s needs %d MB and has %d MB free'
-                          % (location.parent, needed[device] >> 20, free >> 20))
+                          % (location.parent, required >> 20, usage.free >> 20))
 
 
 def move_aside(server: Any, kind: str, reason: str) -> str:

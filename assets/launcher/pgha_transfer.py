@@ -121,10 +121,15 @@ def checkpoint_progress() -> bytes:
         return b''
 
 
+def workers(process: Any) -> list[Any]:
+    """Returns the processes whose work is a transfer's. The children of pg_rewind run a crash recovery or fetch WAL."""
+    return [process] + (process.children(recursive=True) if process.name() == 'pg_rewind' else [])
+
+
 def activity(process: Any, data_dir: str) -> list[Any]:
     """Returns a value that changes while a transfer works. The child of pg_basebackup streams WAL even while the copy hangs, so it
     counts only after the last file."""
-    counters = [process.num_ctx_switches(), checkpoint_progress()]
+    counters = [worker.num_ctx_switches() for worker in workers(process)] + [checkpoint_progress()]
     if os.path.exists(os.path.join(data_dir, 'backup_manifest.tmp')):
         with contextlib.suppress(psutil.Error, AttributeError):  # a kernel may lack the counters
             counters += [child.io_counters().write_chars for child in process.children()]
@@ -145,8 +150,7 @@ def watch(runner: Any, data_dir: str, done: threading.Event) -> None:
             continue
         with contextlib.suppress(psutil.Error):
             now = activity(process, data_dir)
-            busy = now != last or process.status() in (psutil.STATUS_RUNNING, psutil.STATUS_DISK_SLEEP) or (
-                process.name() == 'pg_rewind' and process.children())  # crash recovery
+            busy = now != last or any(worker.status() in (psutil.STATUS_RUNNING, psutil.STATUS_DISK_SLEEP) for worker in workers(process))
             last, idle = now, 0 if busy else idle + 1
         if idle >= STALL_SECONDS:
             runner.stall = 'made no progress for %d s' % STALL_SECONDS

@@ -2,7 +2,12 @@
 
 package patroni
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+
+	"pgha/internal/base/diskuse"
+)
 
 // divergedNode runs Patroni's own rewind logic on a temporary directory. PostgreSQL, pg_rewind and the daemon are stubs.
 const divergedNode = `
@@ -40,7 +45,7 @@ def case(name: str, sync: bool = True, keep_below: int = 0, system: str = '7', o
     rewind._conn_kwargs, rewind.check_leader_is_not_in_recovery = Mock(return_value={}), Mock()
     rewind.check_leader_has_run_checkpoint = lambda source: None
     rewind._get_local_timeline_lsn_from_controldata = lambda: state
-    with patch('shutil.disk_usage', lambda path: Mock(free=free)):
+    with patch('shutil.disk_usage', lambda path: Mock(free=free, total=4 << 30)):
         rewind.execute(Mock())
     kept = [path.parent.name.split('-')[0] for path in top.glob('*/PG_VERSION')]
     stopped = any('no room' in path.read_text() for path in top.glob('patroni-problem'))
@@ -59,6 +64,7 @@ case('forced before a major upgrade', keep_below=12, system='6')
 case('forced, full disk', keep_below=12, free=0)
 case('failed', outcome='failed')
 case('failed, full disk', outcome='failed', free=0)
+case('failed, low disk', outcome='failed', free=500 << 20)
 case('failed, restored', outcome='failed', reason='at restore point "x"')
 case('restored to before a promotion', later=([3, 300, 'before 2021-01-01'],))
 case('interrupted', outcome='interrupted')
@@ -82,12 +88,21 @@ func TestLauncherKeepsDivergedData(t *testing.T) {
 		"\nforced, full disk: data stopped\n",
 		"\nfailed: rewind data.failed\n",
 		"\nfailed, full disk: rewind data stopped\n",
+		"\nfailed, low disk: rewind data stopped\n",
 		"\nfailed, restored: rewind\n",
 		"\nrestored to before a promotion:\n",
 		"\n200 rewind: rewind data\n", "\n200 aside why: data.aside\n", "\n200 delete:\n",
 		"\n200 replace why: data.failed\n", "\n200 unknown: data\n", "\n409 why: data\n", "\n503 why: data\n",
 		"\n/v1/rewind?occasion=diverged&timeline=2&fork=500&end=900&standby=1&restored=1&asynchronous=1&forced=1\n",
 		"\ninterrupted: rewind data damaged\n")
+}
+
+func TestLauncherLeavesSameMarginAsOtherCopies(t *testing.T) {
+	program := "import pgha_rewind\n"
+	for _, total := range []uint64{1 << 30, 64 << 30, 4 << 40} {
+		program += fmt.Sprintf("assert pgha_rewind.margin(%d) == %d\n", total, diskuse.Space{Total: total}.Margin(diskuse.Roomy))
+	}
+	runLauncherScript(t, program+"print('checked')", "\nchecked\n")
 }
 
 // replayingNode asks a stub of the daemon before each start.
@@ -198,13 +213,16 @@ def case(name, each_second):
     pgha_transfer.watch(runner, str(top), Mock(wait=wait))
     print(name + ':', len(seconds) // 10 * 10 if runner.stall else 'lives')
 
-def rewind(runner, switches):
+def rewind(runner, switches, *children):
     runner._process.name = lambda: 'pg_rewind'
-    runner._process.children = list
+    runner._process.children = lambda recursive=False: list(children)
     runner._process.num_ctx_switches = lambda: switches
 
 case('rewind with pauses', lambda runner, second: rewind(runner, second // pgha_transfer.SILENCE_SECONDS))
 case('rewind that stops', lambda runner, second: rewind(runner, min(second, 400)))
+case('slow child', lambda runner, second: rewind(runner, 0, Mock(num_ctx_switches=lambda: second // 200)))
+case('computing child', lambda runner, second: rewind(runner, 0, Mock(num_ctx_switches=int, status=lambda: 'running')))
+case('hung child', lambda runner, second: rewind(runner, 0, Mock(num_ctx_switches=int)))
 case('only WAL arrives', lambda runner, second: None)
 case('slow checkpoint', lambda runner, second: second % 100 or (top / 'primary-checkpoint').write_text(str(second)))
 case('stuck checkpoint', lambda runner, second: None)
@@ -217,7 +235,8 @@ case('WAL after the last file', lambda runner, second: None)
 func TestLauncherWaitsForSlowTransfers(t *testing.T) {
 	runLauncherScript(t, idleTransfers, "\nonly WAL arrives: 300\n", "\nslow checkpoint: lives\n", "\nstuck checkpoint: 300\n",
 		"\nno primary: 300\n", "\nnew primary: 10\n", "\nWAL after the last file: lives\n",
-		"\nrewind with pauses: lives\n", "\nrewind that stops: 700\n")
+		"\nrewind with pauses: lives\n", "\nrewind that stops: 700\n",
+		"\nslow child: lives\n", "\ncomputing child: lives\n", "\nhung child: 300\n")
 }
 
 const branchPoints = `
