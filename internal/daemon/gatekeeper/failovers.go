@@ -26,6 +26,9 @@ func (k *Keeper) onFailover(f gate.Failover) {
 	if k.n.State.Restored && !node.HasMember(k.n.World().Members, f.From) {
 		return // the first start after a total loss takes over the lost primary's record, which is not a failover
 	}
+	if w := k.n.World(); w.RestoreHoldsClients() && w.Restoring.Node == f.To {
+		return // the restored data has started, and the restore itself reports which commits it has
+	}
 	f = includeHold(f, k.announced.Load())
 	if !f.Returned { // f.Returned means that f.From has acknowledged no commit, so its settings do not matter
 		f.Loss = lossWithSettings(f.Loss, k.n.Peers.LastEvidence(f.From))
