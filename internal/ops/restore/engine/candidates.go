@@ -109,8 +109,8 @@ func filterReachable(ctx context.Context, e selection.Repository, all []selectio
 // findEvidence returns the damaged files that an attempt has met, even if another repository had an intact copy.
 func findEvidence(c selection.Candidate, err error, serverLog string, size uint64) pgbackrest.Evidence {
 	found := slices.Concat(pgbackrest.EvidenceIn(err), pgbackrest.DamagedWALIn(serverLog))
-	if early, ok := errors.AsType[earlyEndError](err); ok {
-		if file, listed := c.Files(size)[early.position/size]; listed {
+	if position, ok := findEarlyEnd(c, err, serverLog, size); ok {
+		if file, listed := c.Files(size)[position/size]; listed {
 			found = append(found, pgbackrest.Suspicion{Cause: pgbackrest.DamagedWAL, Repo: c.Repo, Archive: c.Archive, WAL: file.String()})
 		}
 	}
