@@ -106,6 +106,8 @@ type Status struct {
 
 	// Generation starts at 1 and increases each time the cluster is recovered from a single node.
 	Generation uint64 `json:"generation,omitempty"`
+	// Detached marks a test copy that has the name and the ID of its original.
+	Detached bool `json:"detached,omitempty"`
 	// ActiveSite is set in a cluster with several sites.
 	ActiveSite string `json:"active_site,omitempty"`
 	// JoinTokens counts the valid join tokens and shared secrets.

@@ -100,6 +100,9 @@ func printStatus(w io.Writer, s api.Status, verbose bool) {
 	if s.Generation > 1 {
 		generation = fmt.Sprintf(", generation %d", s.Generation)
 	}
+	if s.Detached {
+		generation += ", DETACHED COPY"
+	}
 	fmt.Fprintln(w)
 	printLine("Cluster  %s (%s)%s, seen by %s", s.Cluster, s.ClusterID, generation, s.SeenBy)
 	if text := s.SitesText(); text != "" {

@@ -12,7 +12,10 @@ import (
 const generationHeader = "Pgha-Generation"
 
 // Generations holds the generation that a node has joined, and the newest that it knows.
-type Generations struct{ Joined, Newest cluster.GenerationRef }
+type Generations struct {
+	Joined, Newest cluster.GenerationRef
+	Detached       bool // Joined belongs to a test copy
+}
 
 // SetGenerations publishes g to all components.
 func (n *Node) SetGenerations(g Generations) { n.generations.Store(&g) }

@@ -108,6 +108,7 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	s.Verdict = v.text
 	s.Next = v.next
 	s.Generation = n.Generation()
+	s.Detached = n.Generations().Detached
 	s.Floating = floatingStatus(w, reports)
 	s.Problems, s.Paused = self.Problems, w.View.Paused
 	s.Operations = runningOperations(w, reports)

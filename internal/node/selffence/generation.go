@@ -104,7 +104,7 @@ func (m *Monitor) file() generationFile {
 
 // publish passes the generations to the rest of the node. m.mu must be held.
 func (m *Monitor) publish() {
-	m.n.SetGenerations(node.Generations{Joined: m.generation.Ref(), Newest: m.newest().Ref()})
+	m.n.SetGenerations(node.Generations{Joined: m.generation.Ref(), Newest: m.newest().Ref(), Detached: m.generation.Detached})
 }
 
 func (m *Monitor) save(f generationFile) error {
