@@ -28,7 +28,7 @@ const peerHistorySQL = `SELECT pg_catalog.pg_read_binary_file('pg_wal/' || $1) W
 	THEN EXISTS (SELECT FROM pg_catalog.pg_stat_wal_receiver WHERE status = 'streaming' AND received_tli = $2) ELSE $3 END`
 
 // restoreHistory replaces the deleted history file of the server's timeline. PostgreSQL runs without it, but pg_basebackup and pg_rewind
-// fail. The launcher derives the files of earlier timelines from this one at the next promotion.
+// fail. A primary derives the files of earlier timelines from this one.
 func (c *checker) restoreHistory(ctx context.Context, server postgres.Probe) error {
 	isOnClusterTimeline := server.Kind == postgres.Primary || server.Streaming
 	if server.Timeline <= 1 || !isOnClusterTimeline { // the first timeline has no history file
@@ -37,6 +37,7 @@ func (c *checker) restoreHistory(ctx context.Context, server postgres.Probe) err
 	name := wal.HistoryName(uint32(server.Timeline))
 	path := filepath.Join(c.n.Config.Postgres.DataDir, "pg_wal", name)
 	if !isMissing(path) {
+		c.restoreEarlierHistory(server)
 		return nil
 	}
 	text, source := c.fetchHistory(ctx, name, server.Timeline)
@@ -57,6 +58,18 @@ func (c *checker) restoreHistory(ctx context.Context, server postgres.Probe) err
 	}
 	c.n.Event(api.EventRecovery, c.n.Config.Name, api.ActorPgha, "%s was deleted, and pgha restored it from %s", path, source)
 	return nil
+}
+
+// restoreEarlierHistory only logs a failure, because no copy needs these files.
+func (c *checker) restoreEarlierHistory(server postgres.Probe) {
+	if server.Kind != postgres.Primary || c.n.World().RestoreOrUpgradeUnderway() {
+		return
+	}
+	owner := c.deps.Programs.DatabaseUser()
+	walDir := filepath.Join(c.n.Config.Postgres.DataDir, "pg_wal")
+	if err := completeHistory(walDir, uint32(server.Timeline), int(owner.UID), int(owner.GID)); err != nil {
+		c.n.Log.Debug("cannot complete the timeline history files", "err", err)
+	}
 }
 
 func isMissing(path string) bool {
