@@ -3,7 +3,10 @@ package scheduler
 import (
 	"cmp"
 	"context"
+	"errors"
+	"io/fs"
 	"maps"
+	"os"
 	"slices"
 	"time"
 
@@ -12,6 +15,7 @@ import (
 	"pgha/internal/ops/backup/repository"
 	"pgha/internal/ops/backup/settings"
 	"pgha/internal/ops/integrity"
+	"pgha/internal/pg/pgbackrest"
 )
 
 // statusMark identifies a published status, so that the scheduler notices one that another node has written. The time of a status is not
@@ -83,6 +87,10 @@ func (s *Scheduler) scanRepo(ctx context.Context, rs *repoState, v settings.Stor
 		return
 	}
 	rs.scanFailed = err != nil
+	if s.lacksConfiguration(err) {
+		rs.lastScan = time.Time{}
+		return
+	}
 	if rs.scanFailed {
 		rs.status.On, rs.status.Away = true, true
 		rs.status.Store, rs.status.Disks, rs.status.Since = v.Settings.Store, v.RepoNodes(), v.Since
@@ -113,6 +121,20 @@ func (s *Scheduler) scanRepo(ctx context.Context, rs *repoState, v settings.Stor
 		s.n.Event(api.EventFault, "", api.ActorPgha, "WAL is missing in the repository: %s; a full backup closes the gap",
 			rs.status.Gaps[0])
 	}
+}
+
+// fileMissingCode is pgBackRest's exit status for a file that does not exist.
+const fileMissingCode = 55
+
+// lacksConfiguration reports whether err says nothing about the repository. pgha removes pgBackRest's configuration to hasten a shutdown
+// of PostgreSQL. At any other time a reconcile pass writes the file, or reports why it cannot.
+func (s *Scheduler) lacksConfiguration(err error) bool {
+	failure, ok := errors.AsType[*pgbackrest.Error](err)
+	if !ok || failure.Code != fileMissingCode {
+		return false
+	}
+	_, err = os.Stat(s.n.Paths.BackupConf())
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 // publishRepoStatus publishes the status of the external repository, or the merged status of the node-local repositories.
