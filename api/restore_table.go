@@ -32,6 +32,8 @@ type DropsRequest struct {
 type Drops struct {
 	Since time.Time    `json:"since"`
 	Drops []drops.Drop `json:"drops"`
+	// NoPrimary means that no catalog could be read. A database or a schema that the WAL does not name is then shown by its OID.
+	NoPrimary bool `json:"no_primary,omitzero"`
 }
 
 // PathBesideRelay is the root-only endpoint that relays a local socket to another node's restored copy.

@@ -101,6 +101,10 @@ func printDrops(out io.Writer, found api.Drops) {
 		command = fmt.Sprintf("pgha restore --to %q --beside", to)
 		if d.Table != "" {
 			table = quoteIdentifier(d.Schema) + "." + quoteIdentifier(d.Table)
+		}
+		if found.NoPrimary { // no database could take a single table
+			command = fmt.Sprintf("pgha restore --to %q", to)
+		} else if table != "" {
 			command = fmt.Sprintf("pgha restore --to %q --table %s -d %s", to, remedy.Quote(table), remedy.Quote(d.Database))
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", to, d.Statement, api.Printable(d.Database), api.Printable(table))

@@ -22,6 +22,9 @@ import (
 	"pgha/internal/pg/postgres/drops"
 )
 
+// assumedCheckpointInterval stands for checkpoint_timeout without a primary. A value that is too high only makes the search read more.
+const assumedCheckpointInterval = 30 * time.Minute
+
 // Finder searches the archived WAL on this node.
 type Finder struct {
 	n       *node.Node
@@ -64,10 +67,6 @@ func (f *Finder) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req 
 	if err != nil {
 		return out, err
 	}
-	primary, err := n.Primary(ctx)
-	if err != nil {
-		return out, err
-	}
 	const job = "the search for dropped tables"
 	ctx, release, err := f.jobs.Begin(ctx, job)
 	if err != nil {
@@ -81,16 +80,22 @@ func (f *Finder) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req 
 	defer claim.Release()
 	s := &dropSearch{run: run, major: n.Config.PGMajor(), scanner: drops.NewScanner(n.Config.PGMajor(), out.Since, req.Name)}
 	s.Recorder = f.planner.RecordEvidence
-	if err := s.readPrimary(ctx, n, primary); err != nil {
-		return out, err
+	if primary, absent := n.Primary(ctx); absent != nil {
+		run.Report("no primary is known, so the last minutes may be missing, and databases and schemas may be shown by their OIDs")
+		out.NoPrimary = true
+		s.checkpointInterval = assumedCheckpointInterval
+	} else {
+		if err := s.readPrimary(ctx, n, primary); err != nil {
+			return out, err
+		}
+		archivewal.OrWarn(ctx, n, primary.Name, run)
 	}
-	if err := f.disk.AdmitScratch(int64(s.segmentSize), diskuse.Low); err != nil { // one WAL file at a time
-		return out, err
-	}
-	archivewal.OrWarn(ctx, n, primary.Name, run)
 	repositories := append([]selection.Repository{current}, f.planner.FormerRepositories()...)
 	// Begin two checkpoints early: the scanner knows all names only after it has read one.
 	files, err := s.list(ctx, repositories, out.Since.Add(-2*s.checkpointInterval))
+	if err == nil {
+		err = f.disk.AdmitScratch(int64(s.segmentSize), diskuse.Low) // one WAL file at a time
+	}
 	if err == nil {
 		// The restore check's directory is unused now, and a daemon removes it at startup.
 		err = s.scan(ctx, f.disk.Workspace(worker.CheckName), files)

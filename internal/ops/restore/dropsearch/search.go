@@ -27,7 +27,7 @@ type dropSearch struct {
 	run                *ops.Run
 	scanner            *drops.Scanner
 	major              int
-	segmentSize        uint64
+	segmentSize        uint64 // from the primary, or else from the backups
 	checkpointInterval time.Duration
 }
 
@@ -69,6 +69,7 @@ func (s *dropSearch) list(ctx context.Context, repositories []selection.Reposito
 			if len(backups) == 0 {
 				continue
 			}
+			s.segmentSize = cmp.Or(s.segmentSize, pgbackrest.SegmentSize(backups))
 			newest := backups[len(backups)-1:]
 			a, problem := e.Archive(ctx, repo.Number, newest[0].Archive)
 			err = cmp.Or(err, problem)
