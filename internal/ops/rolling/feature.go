@@ -59,6 +59,9 @@ func Feature(
 			unreadableTask.Register(n, func(context.Context, node.None) ([]string, error) {
 				return user.Unreadable(n.Config.Postgres.DataDir, true), nil
 			})
+			unwritableTask.Register(n, func(ctx context.Context, in unwritableRequest) ([]string, error) {
+				return findUnwritable(ctx, local.DatabaseCommand, in.Dirs)
+			})
 			DiscardTask.Register(n, func(ctx context.Context, in DiscardRequest) (none node.None, err error) {
 				return none, local.Discard(ctx, in.Primary)
 			})

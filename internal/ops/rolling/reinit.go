@@ -93,6 +93,9 @@ func openCopySource(ctx context.Context, n *node.Node, req api.ReinitRequest) (s
 		return s, fmt.Errorf("connect to the primary %s: %w", s.Leader, err)
 	}
 	s.bytes, err = sqladmin.Size(ctx, s.conn)
+	if err == nil {
+		err = s.requireTablespaces(ctx, n, req.Node)
+	}
 	if err != nil {
 		s.close(ctx)
 	}
@@ -112,8 +115,12 @@ func (s *copySource) inspect(ctx context.Context, n *node.Node, m cluster.Member
 	}
 	progress.report(ctx, s.conn, m)
 	// The old slot may have been invalidated, which makes it useless to the copy.
-	_, err := postgres.DropLostSlots(ctx, s.conn, []string{patroni.SlotName(m.Name)})
-	return err
+	slot := patroni.SlotName(m.Name)
+	if _, err := postgres.DropLostSlots(ctx, s.conn, []string{slot}); err != nil {
+		return err
+	}
+	// The primary's daemon learns of the copy only after seconds, in which the slot's former position can exceed the limit.
+	return postgres.AdvanceSlotWithCopy(ctx, s.conn, slot, m.Addr)
 }
 
 func (s *copySource) close(ctx context.Context) { _ = s.conn.Close(context.WithoutCancel(ctx)) }

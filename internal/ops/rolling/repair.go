@@ -178,6 +178,9 @@ func requireRepaired(ctx context.Context, n *node.Node, op *ops.Run, pending []s
 			return fmt.Errorf("%s is still damaged after the repair: check its disk and its memory", data.Node)
 		}
 	}
+	if err == nil && len(pending) == 0 {
+		awaitRepairedStatus(ctx, n.Status, report)
+	}
 	return err
 }
 
