@@ -102,9 +102,7 @@ func printDrops(out io.Writer, found api.Drops) {
 		if d.Table != "" {
 			table = quoteIdentifier(d.Schema) + "." + quoteIdentifier(d.Table)
 		}
-		if found.NoPrimary { // no database could take a single table
-			command = fmt.Sprintf("pgha restore --to %q", to)
-		} else if table != "" {
+		if table != "" && !found.NoPrimary { // --table needs a primary
 			command = fmt.Sprintf("pgha restore --to %q --table %s -d %s", to, remedy.Quote(table), remedy.Quote(d.Database))
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", to, d.Statement, api.Printable(d.Database), api.Printable(table))

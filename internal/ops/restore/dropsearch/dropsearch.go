@@ -19,6 +19,7 @@ import (
 	"pgha/internal/ops/restore/selection"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/ops/restore/worker"
+	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres/drops"
 )
 
@@ -80,12 +81,17 @@ func (f *Finder) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req 
 	defer claim.Release()
 	s := &dropSearch{run: run, major: n.Config.PGMajor(), scanner: drops.NewScanner(n.Config.PGMajor(), out.Since, req.Name)}
 	s.Recorder = f.planner.RecordEvidence
-	if primary, absent := n.Primary(ctx); absent != nil {
-		run.Report("no primary is known, so the last minutes may be missing, and databases and schemas may be shown by their OIDs")
+	if primary, conn, absent := connectPrimary(ctx, n); absent != nil {
+		if patroni.SystemID(n.Config.Postgres.DataDir) == "" { // pgBackRest fetches WAL only for a data directory
+			return out, cluster.Errorf(cluster.CodeUnavailable, "no primary answers, and the search needs the file pg_control, which %s "+
+				"has lost: run it on a node with data, or after pgha restore --to latest", n.Config.Name)
+		}
+		run.Report("no primary answers, so the last minutes may be missing, and databases and schemas may be shown by their OIDs")
+		n.Log.Info("searching for dropped tables without a primary", "err", absent)
 		out.NoPrimary = true
 		s.checkpointInterval = assumedCheckpointInterval
 	} else {
-		if err := s.readPrimary(ctx, n, primary); err != nil {
+		if err := s.readPrimary(ctx, n, primary, conn); err != nil {
 			return out, err
 		}
 		archivewal.OrWarn(ctx, n, primary.Name, run)

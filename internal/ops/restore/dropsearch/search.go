@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgsession"
 	"pgha/internal/model/cluster"
@@ -31,14 +33,20 @@ type dropSearch struct {
 	checkpointInterval time.Duration
 }
 
-// readPrimary reads the WAL settings, and gives the scanner the present catalog of each database.
-func (s *dropSearch) readPrimary(ctx context.Context, n *node.Node, primary cluster.Member) error {
-	conn, err := n.ConnectPostgres(ctx, primary, "postgres")
+// connectPrimary also fails for a lost primary that etcd still names.
+func connectPrimary(ctx context.Context, n *node.Node) (cluster.Member, *pgx.Conn, error) {
+	primary, err := n.Primary(ctx)
 	if err != nil {
-		return err
+		return primary, nil, err
 	}
+	conn, err := n.ConnectPostgres(ctx, primary, "postgres")
+	return primary, conn, err
+}
+
+// readPrimary reads the WAL settings through conn and closes it. It gives the scanner the present catalog of each database.
+func (s *dropSearch) readPrimary(ctx context.Context, n *node.Node, primary cluster.Member, conn *pgx.Conn) error {
 	var databases []string
-	err = conn.QueryRow(ctx, `
+	err := conn.QueryRow(ctx, `
 		SELECT array_agg(datname), pg_size_bytes(current_setting('wal_segment_size')), current_setting('checkpoint_timeout')::interval
 		FROM pg_database WHERE `+pgsession.Connectable).Scan(&databases, &s.segmentSize, &s.checkpointInterval)
 	if err := errors.Join(err, conn.Close(ctx)); err != nil {
