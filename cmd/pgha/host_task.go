@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pgha/api"
 	"pgha/internal/base/apt"
 	"pgha/internal/model/config"
 	"pgha/internal/node/programs"
@@ -47,10 +48,13 @@ func runAptHook(c *cli.Context) error {
 	case err = <-verdict:
 	case <-time.After(2 * programs.StartTimeout): // a hung data disk must not block apt
 		fmt.Fprintln(os.Stdout, "pgha: warning: the packages could not be checked in time")
+		return nil
 	}
 	if err != nil {
 		fmt.Fprintf(os.Stdout, "pgha: nothing is installed, because %v\n", err)
 		return exitError{code: apt.HookRefusal}
 	}
+	paths := config.DefaultPaths()
+	programs.SparePrimary(paths, next, os.Stdout, func() error { return switchOverForApt(c.Context, api.NewLocal(paths), os.Stdout) })
 	return nil
 }
