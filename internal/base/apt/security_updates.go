@@ -147,14 +147,17 @@ func removeUnusedKernels(ctx context.Context, out io.Writer) error {
 }
 
 // InstallSecurityUpdates updates apt's lists, then installs and returns the [SecurityUpdates]. It removes only unused kernels, and
-// restarts none of the cluster's services. primaryMajor is as for [CheckSparesPrimary].
-func InstallSecurityUpdates(ctx context.Context, primaryMajor int, out io.Writer) ([]string, error) {
+// restarts none of the cluster's services. primaryMajor is as for [CheckSparesPrimary]. keepPostgres omits PostgreSQL and its extensions.
+func InstallSecurityUpdates(ctx context.Context, primaryMajor int, keepPostgres bool, out io.Writer) ([]string, error) {
 	if err := updateListsWithRetries(ctx, out); err != nil {
 		return nil, err
 	}
 	updates, err := SecurityUpdates(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if keepPostgres {
+		updates = withoutPostgres(updates)
 	}
 	if err := CheckSparesPrimary(ctx, primaryMajor, updates); err != nil {
 		return nil, err
@@ -178,6 +181,15 @@ func InstallSecurityUpdates(ctx context.Context, primaryMajor int, out io.Writer
 	i := installer{dropIn: DropInPath, policy: policyGuard{path: policyPath}}
 	// --mark-auto keeps each package's mark. Otherwise updated libraries can become manual, and autoremove would never remove them.
 	return updates, i.install(ctx, pkgs, out, "--only-upgrade", "--mark-auto", "--no-remove", "--no-allow-change-held-packages")
+}
+
+// withoutPostgres omits the updates, as NAME=VERSION, that belong to a release of PostgreSQL or may depend on one.
+func withoutPostgres(updates []string) []string {
+	return slices.DeleteFunc(updates, func(update string) bool {
+		name, _, _ := strings.Cut(update, "=")
+		name, _, _ = strings.Cut(name, ":")
+		return serverPackageRE.MatchString(name) || packageMajorRE.MatchString(name)
+	})
 }
 
 // IsRebootRequired reports whether an installed update requires a reboot.

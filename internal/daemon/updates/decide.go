@@ -84,6 +84,15 @@ func (o observation) isBrokenByUpdate(name string) bool {
 		o.status.Conditions.On(name).Has(api.CodeServerFilesReplaced)
 }
 
+// keepsPostgres reports whether a node must not get a new PostgreSQL, because an operator must first allow the plugins of slots.
+func (o observation) keepsPostgres(name string) bool {
+	return o.pluginWarning != "" && slices.Contains(o.names(cluster.RoleData), name)
+}
+
+func (o observation) hasOneVersion() bool {
+	return !slices.ContainsFunc(o.status.Members, func(m api.MemberStatus) bool { return m.Version != o.status.Members[0].Version })
+}
+
 // blocker returns the reason why no step may begin, or "".
 func (o observation) blocker() string {
 	reason := o.fault()
@@ -158,8 +167,12 @@ func decideStep(r api.UpdateRun, o observation) (api.UpdateRun, action) {
 		return decideSwitchover(r, api.UpdateStepSwitchover)
 	case !h.KnownOrigins:
 		return finishNode(withReason(r, r.State, "pgha cannot update the operating system of "+name)), actionStore
-	case o.pluginWarning != "" && slices.Contains(o.names(cluster.RoleData), name): // an operator must allow the plugins
+	case o.keepsPostgres(name) && !o.hasOneVersion(): // an older node can only install all updates
 		return withReason(r, api.UpdateIncomplete, name+" was not updated: "+o.pluginWarning), actionStore
+	case o.keepsPostgres(name):
+		if reason := "PostgreSQL was not updated: " + o.pluginWarning; !slices.Contains(r.Reasons, reason) {
+			r = withReason(r, r.State, reason)
+		}
 	}
 	r.Step = api.UpdateStepInstall
 	return r, actionInstall

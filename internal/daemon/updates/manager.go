@@ -143,7 +143,7 @@ func (m *Manager) advance(ctx context.Context, runner *ops.Runner) error {
 		if err := m.store(lockCtx, next, rev); err != nil { // fails if the run was canceled meanwhile
 			return nil, err
 		}
-		installed, err := m.perform(lockCtx, op, next, act)
+		installed, err := m.perform(lockCtx, op, next, act, o.keepsPostgres(next.Nodes[0]))
 		stored := m.storeOutcome(ctx, next, act, installed, err)
 		if apt.IsPrimaryInUse(err) { // the next step switches over
 			return nil, stored
@@ -156,14 +156,20 @@ func (m *Manager) advance(ctx context.Context, runner *ops.Runner) error {
 	return nil
 }
 
-func (m *Manager) perform(ctx context.Context, op *ops.Run, r api.UpdateRun, act action) (installed []string, err error) {
+func (m *Manager) perform(
+	ctx context.Context, op *ops.Run, r api.UpdateRun, act action, keepPostgres bool,
+) (installed []string, err error) {
 	member, err := m.n.Member(r.Nodes[0])
 	if err != nil {
 		return nil, err
 	}
 	switch act {
 	case actionInstall:
-		if installed, err = installTask.RunOn(ctx, m.n, member, node.None{}); len(installed) > 0 {
+		task := installTask
+		if keepPostgres {
+			task = installOthersTask
+		}
+		if installed, err = task.RunOn(ctx, m.n, member, node.None{}); len(installed) > 0 {
 			m.n.Event(api.EventUpgrade, member.Name, r.By, "security updates installed: %s", strings.Join(installed, ", "))
 		}
 	case actionSwitchover:

@@ -24,7 +24,9 @@ import (
 var (
 	stateTask   = node.Task[node.None, hostState]{Name: "host-state", RunsOnWitness: true, Timeout: 5 * time.Second}
 	installTask = node.Task[node.None, []string]{Name: "install-security-updates", RunsOnWitness: true, Timeout: programs.PackagesTimeout}
-	rebootTask  = node.Task[rebootRequest, node.None]{Name: "reboot", RunsOnWitness: true, Timeout: time.Minute}
+	// installOthersTask is like installTask, but keeps the packages of PostgreSQL.
+	installOthersTask = node.Task[node.None, []string]{Name: "install-other-updates", Timeout: programs.PackagesTimeout}
+	rebootTask        = node.Task[rebootRequest, node.None]{Name: "reboot", RunsOnWitness: true, Timeout: time.Minute}
 )
 
 type hostState struct {
@@ -45,7 +47,8 @@ type rebootRequest struct {
 // registerTasks registers this node's handlers.
 func (m *Manager) registerTasks() {
 	stateTask.Register(m.n, func(ctx context.Context, _ node.None) (hostState, error) { return m.readHostState(ctx) })
-	installTask.Register(m.n, m.installUpdates)
+	installTask.Register(m.n, func(ctx context.Context, _ node.None) ([]string, error) { return m.installUpdates(ctx, false) })
+	installOthersTask.Register(m.n, func(ctx context.Context, _ node.None) ([]string, error) { return m.installUpdates(ctx, true) })
 	rebootTask.Register(m.n, m.rebootHost)
 }
 
@@ -85,14 +88,14 @@ func (m *Manager) readHostState(ctx context.Context) (hostState, error) {
 	}, nil
 }
 
-func (m *Manager) installUpdates(ctx context.Context, _ node.None) ([]string, error) {
+func (m *Manager) installUpdates(ctx context.Context, keepPostgres bool) ([]string, error) {
 	if err := m.requireSystemd(); err != nil {
 		return nil, err
 	}
 	if m.deps.Programs != nil {
 		defer m.deps.Programs.ScanRestarts(ctx)
 	}
-	installed, err := programs.InstallSecurityUpdates(ctx, m.n.Paths, m.deps.Binary)
+	installed, err := programs.InstallSecurityUpdates(ctx, m.n.Paths, m.deps.Binary, keepPostgres)
 	if err == nil {
 		return installed, nil
 	}

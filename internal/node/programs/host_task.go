@@ -80,7 +80,9 @@ func RunHostTask(ctx context.Context, p config.Paths, task string, args []string
 	case task == hostUFW && len(args) == 0:
 		return ufw.Host.AddRule(ctx)
 	case task == hostSecurityUpdates && len(args) == 0:
-		return runSecurityUpdates(ctx, p, out)
+		return runSecurityUpdates(ctx, p, false, out)
+	case task == hostOtherUpdates && len(args) == 0:
+		return runSecurityUpdates(ctx, p, true, out)
 	case task == hostUpgrade && len(args) > 0:
 		return apt.UpgradePackages(ctx, args, primaryMajor(p), out)
 	case task == hostInstall && len(args) > 0:

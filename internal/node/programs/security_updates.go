@@ -14,15 +14,23 @@ import (
 	"pgha/systemd"
 )
 
-// hostSecurityUpdates is the host task that installs the pending security updates.
-const hostSecurityUpdates = "security-updates"
+const (
+	// hostSecurityUpdates is the host task that installs the pending security updates.
+	hostSecurityUpdates = "security-updates"
+	// hostOtherUpdates does the same, but keeps the packages of PostgreSQL.
+	hostOtherUpdates = "other-updates"
+)
 
 // installedUpdatesPath is the file in which the host task lists the installed updates for the daemon.
 func installedUpdatesPath(p config.Paths) string { return filepath.Join(p.Run, "installed-updates") }
 
 // InstallSecurityUpdates installs security updates from outside the sandbox, also on a witness, and returns them as NAME=VERSION.
-func InstallSecurityUpdates(ctx context.Context, p config.Paths, binary string) ([]string, error) {
-	if err := runOutsideSandbox(ctx, p, binary, hostSecurityUpdates); err != nil {
+func InstallSecurityUpdates(ctx context.Context, p config.Paths, binary string, keepPostgres bool) ([]string, error) {
+	task := hostSecurityUpdates
+	if keepPostgres {
+		task = hostOtherUpdates
+	}
+	if err := runOutsideSandbox(ctx, p, binary, task); err != nil {
 		return nil, err
 	}
 	list, err := os.ReadFile(installedUpdatesPath(p))
@@ -32,11 +40,11 @@ func InstallSecurityUpdates(ctx context.Context, p config.Paths, binary string) 
 	return strings.Fields(string(list)), nil
 }
 
-func runSecurityUpdates(ctx context.Context, p config.Paths, out io.Writer) error {
+func runSecurityUpdates(ctx context.Context, p config.Paths, keepPostgres bool, out io.Writer) error {
 	if !systemd.Available() {
 		return systemd.ErrNoSystemd
 	}
-	updates, err := apt.InstallSecurityUpdates(ctx, primaryMajor(p), out)
+	updates, err := apt.InstallSecurityUpdates(ctx, primaryMajor(p), keepPostgres, out)
 	if err != nil {
 		return err
 	}
