@@ -51,6 +51,7 @@ func (m *Manager) SettingsState(ctx context.Context) api.SettingsState {
 	defer cancel()
 	if err := m.readCatalog(ctx, &s, cfg); err != nil {
 		s.Settings, s.Shut = nil, persistentLoginError(err)
+		s.Foreign = m.readAutoConf()
 		s.Problems = append(s.Problems, "postgresql: "+err.Error())
 		return s
 	}
@@ -154,7 +155,7 @@ func addSharedParameters(s *api.SettingsState, config map[string]any, cfg patron
 	}
 	for _, p := range s.Settings {
 		if strings.HasSuffix(p.File, "/postgresql.auto.conf") {
-			s.Foreign = append(s.Foreign, api.ForeignParameter{Name: p.Name, Value: p.Shown, Where: "ALTER SYSTEM"})
+			s.Foreign = append(s.Foreign, api.ForeignParameter{Name: p.Name, Value: p.Shown, Where: WhereAlterSystem})
 		} else if strings.HasSuffix(p.File, "/postgresql.base.conf") && !seen[strings.ToLower(p.Name)] {
 			s.Foreign = append(s.Foreign, api.ForeignParameter{Name: p.Name, Value: p.Shown, Where: api.WhereInitdb})
 		}

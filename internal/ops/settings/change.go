@@ -222,7 +222,7 @@ func pendingReason(s api.SettingsState, rev int64, wanted map[string]string, was
 		if wasServing {
 			return "its PostgreSQL does not answer any more"
 		}
-		return "" // PostgreSQL is down and applies them at startup
+		return overrideReason(s, wanted) // otherwise PostgreSQL applies them at startup
 	}
 	if !s.HBALoaded {
 		return "it has not loaded its pg_hba.conf yet"
@@ -236,6 +236,22 @@ func pendingReason(s api.SettingsState, rev int64, wanted map[string]string, was
 		case mayNeverMatch(row, wanted[name]):
 		default:
 			return fmt.Sprintf("%s is still %s there", name, row.Shown)
+		}
+	}
+	return ""
+}
+
+// overrideReason names a parameter that a stopped server will take from ALTER SYSTEM instead, or returns "".
+func overrideReason(s api.SettingsState, wanted map[string]string) string {
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+		isOverride := func(f api.ForeignParameter) bool {
+			isConfigured := func(p patroni.Parameter) bool { return strings.EqualFold(p.Name, name) && p.Value == f.Value }
+			return f.Where == programs.WhereAlterSystem && strings.EqualFold(f.Name, name) &&
+				f.Value != wanted[name] && !slices.ContainsFunc(s.Parameters, isConfigured)
+		}
+		if i := slices.IndexFunc(s.Foreign, isOverride); i >= 0 {
+			return fmt.Sprintf("%s is overridden with %s by ALTER SYSTEM, and PostgreSQL is down: delete its line from %s in the data directory",
+				name, s.Foreign[i].Value, patroni.AutoConf)
 		}
 	}
 	return ""

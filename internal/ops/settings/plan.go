@@ -89,6 +89,7 @@ func (m *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 		return p, nil
 	}
 	p.Warnings = append(p.Warnings, poolerWarnings(before, p.next)...)
+	p.Warnings = append(p.Warnings, logLanguageWarnings(before, p.next)...)
 	m.warnOfTransactionPooling(ctx, p)
 	p.Warnings = append(p.Warnings, PoolResetWarnings(before, p.next)...)
 	if err := m.checkPoolSize(ctx, p); err != nil {

@@ -34,6 +34,15 @@ func TestPendingReason(t *testing.T) {
 		{"a part with a problem", state(func(s *api.SettingsState) { s.Rev, s.Problems = 4, []string{"firewall: no"} }),
 			wanted, "firewall: no"},
 		{"its PostgreSQL is down", state(func(s *api.SettingsState) { s.Settings = nil }), wanted, ""},
+		{"it is down, with an override", state(func(s *api.SettingsState) {
+			s.Settings = nil
+			s.Foreign = []api.ForeignParameter{{Name: "work_mem", Value: "1MB", Where: "ALTER SYSTEM"}}
+		}), wanted, "delete its line from postgresql.auto.conf"},
+		{"it is down, with the same value", state(func(s *api.SettingsState) {
+			s.Settings = nil
+			s.Parameters = []patroni.Parameter{{Name: "work_mem", Value: "9MB"}}
+			s.Foreign = []api.ForeignParameter{{Name: "work_mem", Value: "9MB", Where: "ALTER SYSTEM"}}
+		}), wanted, ""},
 		{"an old pg_hba.conf", state(func(s *api.SettingsState) { s.HBALoaded = false }), wanted, "pg_hba.conf"},
 		{"an old value", state(func(s *api.SettingsState) { s.Settings[0].Setting, s.Settings[0].Shown = "4096", "4MB" }),
 			wanted, "still 4MB"},
@@ -202,6 +211,18 @@ func TestMemoryNeedsRestart(t *testing.T) {
 		p.recordRestarts(p.triedParameters(states), states)
 		if !slices.Equal(p.Restart, c.restart) || !slices.Equal(p.On, c.on) {
 			t.Errorf("%s: %v needs a restart on %v", c.name, p.Restart, p.On)
+		}
+	}
+}
+
+func TestLogLanguageWarnings(t *testing.T) {
+	for locale, want := range map[string]int{"": 0, "C": 0, "C.UTF-8": 0, "en_GB.utf8": 0, "de_DE.UTF-8": 1, "cs_CZ": 1} {
+		next := cluster.Settings{Postgres: map[string]string{"lc_messages": locale}}
+		if got := logLanguageWarnings(cluster.Settings{}, next); len(got) != want {
+			t.Errorf("%q: got %q", locale, got)
+		}
+		if got := logLanguageWarnings(next, next); got != nil {
+			t.Errorf("%q is unchanged, but got %q", locale, got)
 		}
 	}
 }

@@ -204,6 +204,19 @@ var postgresChecks = []Check{
 		},
 	},
 	{
+		ID: "log-language", Group: "PostgreSQL", Subject: "the language of PostgreSQL's log",
+		needs: []string{srcSettings}, dataOnly: true,
+		Impact: "In a log that is not in English, pgha finds no crashes, errors of the pooler or audit records.",
+		Remedy: "Run pgha config set postgresql.lc_messages=C. Clients then get their errors in English too.",
+		node: func(_ *Observation, f *Facts) verdict {
+			problem := postgres.LogLanguageProblem(f.Settings.LogLanguage)
+			if problem == "" {
+				return verdict{}
+			}
+			return note(problem, "pgha config set postgresql.lc_messages=C")
+		},
+	},
+	{
 		ID: "settings-foreign", Group: "PostgreSQL", Subject: "settings changed outside pgha config",
 		needs: []string{srcSettings}, dataOnly: true,
 		Impact: "Such settings exist on one node only or are missing from the history, and cause surprises after a failover.",

@@ -258,6 +258,8 @@ var postgresCases = []checkCase{
 		Warning, "gate: x", "pgha config diff"},
 	{"settings-restart", "pending", func(_ *Observation, _, n2 *Facts) { n2.Settings.Pending = []string{"shared_buffers"} },
 		Warning, "shared_buffers", "pgha restart --rolling --pending"},
+	{"log-language", "German", func(_ *Observation, _, n2 *Facts) { n2.Settings.LogLanguage = "de_DE.UTF-8" },
+		Note, "only in English", "lc_messages=C"},
 	{"settings-foreign", "by ALTER SYSTEM", func(_ *Observation, _, n2 *Facts) { n2.Settings.Foreign = []string{"a", "b", "c", "d", "e"} },
 		Note, "a, b, c and 2 more", "pgha config show"},
 }

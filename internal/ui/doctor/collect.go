@@ -192,6 +192,9 @@ func readSettings(ctx context.Context, s *localNode) (applyFunc, error) {
 		if p.Pending {
 			out.Pending = append(out.Pending, p.Name)
 		}
+		if p.Name == "lc_messages" {
+			out.LogLanguage = p.Setting
+		}
 	}
 	for _, p := range st.Foreign {
 		if p.Where == api.WhereInitdb {

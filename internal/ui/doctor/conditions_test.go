@@ -114,7 +114,7 @@ var checksWithoutCondition = map[string][]string{
 		"latency", "contact", "host-events", "automatic-updates", "needrestart",
 	},
 	"it is a choice or a pending step of the operator": {
-		"settings-restart", "settings-foreign", "unit-changes", "versions", "reboot",
+		"settings-restart", "settings-foreign", "log-language", "unit-changes", "versions", "reboot",
 	},
 	"only the clients know whether they need it": {
 		"time-zones",

@@ -80,6 +80,8 @@ type Settings struct {
 	HBALoaded bool     `json:"hba_loaded"`
 	HBAErrors []string `json:"hba_errors,omitempty"`
 	Memory    uint64   `json:"memory"` // bytes that PostgreSQL is tuned for
+	// LogLanguage is the value of lc_messages.
+	LogLanguage string `json:"log_language,omitempty"`
 }
 
 // DiskLatency describes the fsync latency of etcd's disk.
