@@ -14,6 +14,9 @@ import (
 	"time"
 )
 
+// longSilence is how long a Long job may show no progress. One SQL statement can take hours, but no stall limit is longer than this.
+const longSilence = 24 * time.Hour
+
 // Job is one piece of periodic work. All its functions are called from one goroutine, so they may share state without a lock.
 // While, On and Sooner are called every second and at each [Scheduler.Wake]; they only read memory.
 type Job struct {
@@ -29,7 +32,8 @@ type Job struct {
 	Sooner func() time.Duration
 	// WaitFirst delays the first run by at least half an interval. Otherwise the job runs as soon as it applies.
 	WaitFirst bool
-	// Long marks work that grows with the data, or runs an operation. It needs stall limits of its own, and never counts as stuck.
+	// Long marks work that grows with the data, or runs an operation. It needs stall limits of its own,
+	// and counts as stuck only after longSilence.
 	Long bool
 	// NoBackoff keeps the interval after an error, for work that must resume as soon as an outage ends.
 	NoBackoff bool
@@ -46,7 +50,7 @@ type Stats struct {
 	Runs, Errors uint64
 	Total        time.Duration // of the finished runs
 	Running      time.Duration // of the current run, or 0
-	Stalled      time.Duration // since the current run began or last called stall.Advance; 0 for a long job
+	Stalled      time.Duration // since the current run began or last called stall.Advance; for a long job, 0 until longSilence
 	Err          error         // of the last run, while the job applies
 }
 

@@ -145,8 +145,8 @@ func (w *worker) readStats() Stats {
 	stats.Name = w.job.Name
 	if !w.started.IsZero() {
 		stats.Running = time.Since(w.started)
-		if !w.job.Long {
-			stats.Stalled = time.Since(w.advanced)
+		if stalled := time.Since(w.advanced); !w.job.Long || stalled > longSilence {
+			stats.Stalled = stalled
 		}
 	}
 	return stats

@@ -67,6 +67,7 @@ func TestFaultyJobsBecomeConditions(t *testing.T) {
 			{name: "long after it", lasts: 2 * time.Minute, want: faults},
 			{name: "hours later", lasts: 3 * time.Hour, want: faults},
 			{name: "another outage", lasts: time.Minute, outage: true, want: faults},
+			{name: "a day later", lasts: 21 * time.Hour, want: append(slices.Clone(faults), "job_stuck//long")},
 			{name: "the repair", lasts: 11 * time.Minute, repaired: true},
 		} {
 			repaired.Store(step.repaired)
