@@ -152,7 +152,7 @@ func (d *Daemon) stop(requested bool, reason systemd.StopReason) error {
 		d.holds.BlockStarts()
 		ctx, cancel := stall.WithLimit(d.extendStop(context.Background()), stopProcessesLimit)
 		defer cancel()
-		err = errors.Join(d.programs.Stop(ctx), d.heartbeat.Stop(ctx))
+		err = errors.Join(d.stopPrograms(ctx), d.heartbeat.Stop(ctx))
 	}
 	err = errors.Join(err, d.FlushEvents())
 	d.etcd.Stop()

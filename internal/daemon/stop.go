@@ -3,9 +3,11 @@ package daemon
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/base/stall"
 	"pgha/internal/ops"
 	"pgha/internal/ops/switchover"
@@ -88,4 +90,51 @@ func (d *Daemon) switchOverBeforeStop(ctx context.Context, reason systemd.StopRe
 func stepDown(ctx context.Context, checkpoint, switchOver func(context.Context) error) error {
 	_ = stall.Run(ctx, stopCheckpointLimit, checkpoint) // even a partial checkpoint shortens the next
 	return stall.Run(ctx, stopSwitchoverLimit, switchOver)
+}
+
+// stopPrograms stops the children. Patroni is killed once etcd does not answer: it could not release its keys anyway, and would
+// retry for its whole grace period before it stops PostgreSQL.
+func (d *Daemon) stopPrograms(ctx context.Context) error {
+	if d.programs == nil {
+		return nil
+	}
+	watchCtx, stopWatching := context.WithCancel(ctx)
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	defer stopWatching()
+	watch.Go(func() {
+		if !awaitEtcdSilence(watchCtx, d.readFromQuorum) || d.programs.Patroni.Status().PID == 0 {
+			return
+		}
+		prepareCtx, cancel := context.WithTimeout(watchCtx, ops.QuorumTimeout)
+		defer cancel()
+		_ = d.keeper.PrepareShutdown(prepareCtx)                                // PostgreSQL may be down already
+		_ = d.programs.Patroni.Kill("the node stops, and etcd does not answer") // it may have exited meanwhile
+	})
+	return d.programs.Stop(ctx)
+}
+
+func (d *Daemon) readFromQuorum(ctx context.Context) error {
+	c, err := d.Etcd()
+	if err != nil {
+		return err
+	}
+	_, err = c.Get(ctx, ops.LockKey(d.Node))
+	return err
+}
+
+// awaitEtcdSilence returns true once read has failed for longer than an election takes, and false when ctx ends.
+func awaitEtcdSilence(ctx context.Context, read func(context.Context) error) bool {
+	answered := time.Now()
+	for poll.Sleep(ctx, time.Second) {
+		readCtx, cancel := context.WithTimeout(ctx, ops.QuorumTimeout)
+		err := read(readCtx)
+		cancel()
+		if err == nil {
+			answered = time.Now()
+		} else if ctx.Err() == nil && time.Since(answered) >= ops.QuorumTimeout {
+			return true
+		}
+	}
+	return false
 }

@@ -147,12 +147,17 @@ func (k *Keeper) serveHook(ctx context.Context) error {
 	mux.HandleFunc("GET /v1/rewind", k.serveRewindCheck)
 	mux.HandleFunc("GET /v1/replay", k.serveReplayCheck)
 	mux.HandleFunc("POST /v1/stop", func(w http.ResponseWriter, r *http.Request) {
-		err := k.beforeStop(r.Context())
-		k.deps.Backups.UnblockShutdown() // PostgreSQL stops once this handler replies
-		if err != nil {
-			k.n.Log.Warn("clients may see errors while PostgreSQL stops", "err", err)
-		}
-		api.Reply(w, struct{}{}, err)
+		api.Reply(w, struct{}{}, k.PrepareShutdown(r.Context())) // PostgreSQL stops once this handler replies
 	})
 	return api.Serve(ctx, l, mux, k.deps.Log)
+}
+
+// PrepareShutdown ends the work that would delay the shutdown of PostgreSQL, which must follow. It logs its error.
+func (k *Keeper) PrepareShutdown(ctx context.Context) error {
+	err := k.beforeStop(ctx)
+	k.deps.Backups.UnblockShutdown()
+	if err != nil {
+		k.n.Log.Warn("clients may see errors while PostgreSQL stops", "err", err)
+	}
+	return err
 }
