@@ -15,14 +15,17 @@ import (
 // maxExamples limits the keys and rows listed in a Violation.
 const maxExamples = 5
 
+// BeforeKeys precedes the values of rows in the description of a Violation. A support bundle omits what follows it.
+const BeforeKeys = " does not allow: "
+
 // uniqueViolation is the SQLSTATE of a duplicate key.
 const uniqueViolation = "23505"
 
 // findDuplicates describes the rows that prevent rebuilding a unique index. pgErr is PostgreSQL's error for the first conflict.
 func findDuplicates(ctx context.Context, conn *pgx.Conn, i Index, pgErr *pgconn.PgError) (*Violation, error) {
 	violation := &Violation{
-		Description: fmt.Sprintf("%s has conflicting rows that its index %s does not allow: %s",
-			i.Table, i.Name, strings.TrimSuffix(pgErr.Detail, ".")),
+		Description: fmt.Sprintf("%s has conflicting rows that its index %s%s%s",
+			i.Table, i.Name, BeforeKeys, strings.TrimSuffix(pgErr.Detail, ".")),
 		RowsSQL:       fmt.Sprintf("SELECT * FROM %s", i.Table),
 		collationOIDs: i.collationOIDs,
 	}
@@ -51,8 +54,8 @@ func findDuplicates(ctx context.Context, conn *pgx.Conn, i Index, pgErr *pgconn.
 	if more := found[0].Total - len(found); more > 0 {
 		examples = append(examples, fmt.Sprintf("%d more", more))
 	}
-	violation.Description = fmt.Sprintf("%s has duplicates that its index %s does not allow: %s",
-		i.Table, i.Name, strings.Join(examples, ", "))
+	violation.Description = fmt.Sprintf("%s has duplicates that its index %s%s%s",
+		i.Table, i.Name, BeforeKeys, strings.Join(examples, ", "))
 	violation.RowsSQL = fmt.Sprintf("SELECT ctid, * FROM %s WHERE ctid IN ('%s')", i.Table, strings.Join(ctids, "', '"))
 	return violation, nil
 }

@@ -55,7 +55,7 @@ func (a *archive) add(name, description string, data []byte) {
 	if _, known := a.budget[node]; !known {
 		a.budget[node] = maxNodeSize
 	}
-	data = keepTail(a.redactor.redact(keepTail(data, a.fileLimit)), min(a.fileLimit, a.budget[node]))
+	data = keepTail(omitRows(name, a.redactor.redact(keepTail(data, a.fileLimit))), min(a.fileLimit, a.budget[node]))
 	a.budget[node] -= len(data)
 	a.index = append(a.index, Entry{Name: name, What: description})
 	a.writeRaw(name, data)
