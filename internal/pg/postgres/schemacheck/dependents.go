@@ -1,9 +1,15 @@
 package schemacheck
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // dependentsSQL lists what may fail once columns of the tables $1 are bigint, the likeliest first. PostgreSQL allows that change,
@@ -29,14 +35,55 @@ found (rank, name) AS (
 )
 SELECT name FROM found WHERE rank IS NOT NULL ORDER BY rank, name`
 
-func readDependents(ctx context.Context, conn *pgx.Conn, columns []Column) ([]string, error) {
+// unknownDependents stands for the dependents of a key whose search has timed out. Its remedy then has no SQL that could break them.
+const unknownDependents = "triggers or functions that pgha had no time to find"
+
+// addDependents finds the dependents of the most urgent keys first. It uses half of the time that ctx has left, so that the keys
+// are reported in any case.
+func addDependents(ctx context.Context, conn *pgx.Conn, keys []Key) error {
+	budget := time.Minute
+	if deadline, ok := ctx.Deadline(); ok {
+		budget = time.Until(deadline) / 2
+	}
+	end := time.Now().Add(budget)
+	byUrgency := make([]*Key, len(keys))
+	for i := range keys {
+		byUrgency[i] = &keys[i]
+	}
+	slices.SortStableFunc(byUrgency, func(a, b *Key) int { return cmp.Compare(b.Usage(), a.Usage()) })
+	for _, k := range byUrgency {
+		found, err := readDependents(ctx, conn, k.Columns, time.Until(end))
+		if err != nil {
+			return err
+		}
+		k.Dependents = found
+	}
+	return nil
+}
+
+// readDependents leaves the timeout to the server, because the end of a context would close the session.
+func readDependents(ctx context.Context, conn *pgx.Conn, columns []Column, timeout time.Duration) (found []string, err error) {
 	if len(columns) == 0 {
 		return nil, nil
+	}
+	if timeout < time.Millisecond {
+		return []string{unknownDependents}, nil
 	}
 	var tables []uint32
 	for _, c := range columns {
 		tables = append(tables, c.OID)
 	}
-	rows, _ := conn.Query(ctx, dependentsSQL, tables) // CollectRows returns the error
-	return pgx.CollectRows(rows, pgx.RowTo[string])
+	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, fmt.Sprint("SET LOCAL statement_timeout = ", timeout.Milliseconds())); err != nil {
+			return err
+		}
+		rows, _ := tx.Query(ctx, dependentsSQL, tables) // CollectRows returns the error
+		found, err = pgx.CollectRows(rows, pgx.RowTo[string])
+		return err
+	})
+	const queryCanceled = "57014"
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == queryCanceled {
+		return []string{unknownDependents}, nil
+	}
+	return found, err
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -18,6 +19,7 @@ import (
 func TestSchemaChecks(t *testing.T) {
 	s := pgserver.Start(t)
 	t.Run("dependents", func(t *testing.T) { testDependents(t, s) })
+	t.Run("slow dependents", func(t *testing.T) { testSlowDependents(t, s) })
 	t.Run("keys", func(t *testing.T) { testKeys(t, s) })
 	t.Run("indexes", func(t *testing.T) { testInvalidIndexes(t, s) })
 	t.Run("names", func(t *testing.T) { testNames(t, s) })
@@ -130,6 +132,20 @@ func testDependents(t *testing.T, s *pgserver.Server) {
 		}
 		execute(t, app, "DROP SCHEMA k CASCADE; DROP PUBLICATION IF EXISTS p")
 	}
+}
+
+// testSlowDependents blocks the search for dependents with a lock.
+func testSlowDependents(t *testing.T, s *pgserver.Server) {
+	check := connect(t, s)
+	app := connect(t, s, "CREATE TABLE public.slow (id serial); SELECT setval('public.slow_id_seq', 2e9::int)",
+		"BEGIN; LOCK pg_publication")
+	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second)
+	defer cancel()
+	keys, err := ReadScarceKeys(ctx, check)
+	if err != nil || len(keys) != 1 || strings.Join(keys[0].Dependents, ", ") != unknownDependents {
+		t.Errorf("got %+v, %v", keys, err)
+	}
+	execute(t, app, "ROLLBACK", "DROP TABLE public.slow")
 }
 
 func testInvalidIndexes(t *testing.T, s *pgserver.Server) {

@@ -104,6 +104,9 @@ func ReadScarceKeys(ctx context.Context, conn *pgx.Conn) ([]Key, error) {
 		}
 		scarce = append(scarce, found...)
 	}
+	if err := addDependents(ctx, conn, scarce); err != nil {
+		return nil, fmt.Errorf("find what depends on keys: %w", err)
+	}
 	return scarce, nil
 }
 
@@ -139,10 +142,6 @@ func selectScarce(ctx context.Context, conn *pgx.Conn, keys []Key) (scarce []Key
 				return nil, err
 			}
 			k.NeedsMigration = k.NeedsMigration || needed
-		}
-		k.Dependents, err = readDependents(ctx, conn, k.Columns)
-		if err != nil {
-			return nil, err
 		}
 		if k.Usage() >= keyThreshold {
 			scarce = append(scarce, k)
