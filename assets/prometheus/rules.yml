@@ -99,7 +99,7 @@ groups:
           data: "No."
           action: >-
             Check `pgha logs etcd` for slow disks and lost peers. If the hosts cannot be made faster, use longer timeouts:
-            `pgha config set profile=steady`.
+            `pgha doctor` names the next timing profile.
           runbook: docs/requirements.md#timing-profiles-and-network-latency
 
       # A reboot, or cloning a small database, takes under ten minutes. Suppressed while all
@@ -449,7 +449,7 @@ groups:
           description: >-
             This is the 99th percentile. Write lease renewals depend on these writes: if they take seconds, the primary is fenced.
           data: "No."
-          action: "Check for other load on the disk of /var/lib/pgha, or use a faster disk. Until then: `pgha config set profile=steady`."
+          action: "Check for other load on the disk of /var/lib/pgha, or use a faster disk. Until then, follow `pgha doctor`."
           runbook: docs/requirements.md#disks
 
       - alert: PghaEtcdNearQuota

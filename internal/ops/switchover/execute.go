@@ -431,7 +431,8 @@ func (t *tracker) advance(l node.Leadership, to string) (done bool, err error) {
 func patroniRefusal(err error, from, to string) error {
 	var status *patroni.StatusError
 	if errors.As(err, &status) {
-		return cluster.Errorf(cluster.CodeConflict, "Patroni refused to switch over from %s to %s: %s", from, to, status.Message)
+		const format = "Patroni refused to switch over from %s to %s: %s; the primary stays: repeat the command once pgha status shows %s in sync"
+		return cluster.Errorf(cluster.CodeConflict, format, from, to, status.Message, to)
 	}
 	return cluster.Errorf(cluster.CodeUnavailable, "cannot ask Patroni on %s to switch over: %v", from, err)
 }
