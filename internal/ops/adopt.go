@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,8 +19,8 @@ import (
 // on every data node. Only its job uses its fields.
 type adopter struct {
 	*Runner
-	inherited     map[string]string    // by kind: the key of the last attempt before this daemon started; see [resumeFacts]
-	unlockedSince map[string]time.Time // by kind, while it has unfinished work
+	inherited     map[string]string    // by subject: the key of the last attempt before this daemon started; see [resumeFacts]
+	unlockedSince map[string]time.Time // by subject, while it has unfinished work
 	silentSince   map[string]time.Time // by the ID of a running operation
 	hasOpen       bool                 // the last pass saw an open operation, or failed
 }
@@ -88,9 +89,9 @@ func (a *adopter) runPass(ctx context.Context) error {
 	}
 	last := map[string]record{}
 	for _, rec := range slices.DeleteFunc(slices.Clone(all), record.isRefusal) {
-		_, isSuperseded := last[rec.Kind]
+		_, isSuperseded := last[a.subject(rec)]
 		if !isSuperseded {
-			last[rec.Kind] = rec
+			last[a.subject(rec)] = rec
 		}
 		err = errors.Join(err, a.review(ctx, rec, isSuperseded, holder))
 	}
@@ -100,12 +101,27 @@ func (a *adopter) runPass(ctx context.Context) error {
 			a.inherited[kind] = a.recordKey(last[kind])
 		}
 	}
-	for kind, spec := range a.specs {
-		if spec.Unfinished != nil {
-			a.resumeIfDue(ctx, spec, last[kind], holder != nil)
+	for kind := range a.specs { // work may be left without a record
+		if _, hasRecord := last[kind]; !hasRecord {
+			last[kind] = record{}
+		}
+	}
+	for subject, rec := range last {
+		if spec := a.specs[cmp.Or(rec.Kind, subject)]; spec.Unfinished != nil {
+			a.resumeIfDue(ctx, spec, subject, rec, holder != nil)
 		}
 	}
 	return errors.Join(err, a.deleteExpired(ctx, all))
+}
+
+// subject names the work of an operation. A later operation supersedes only one of the same subject: copies to different nodes and
+// imports of different databases are independent, whereas the cluster has one phase of a restore, an upgrade or a rotation.
+func (a *adopter) subject(rec record) string {
+	isCopy := rec.Kind == string(api.OpReinit) || rec.Kind == string(api.OpRecoverData)
+	if rec.Command == "" || a.specs[rec.Kind].Unfinished != nil && !isCopy {
+		return rec.Kind
+	}
+	return rec.Command
 }
 
 // awaitCurrentPhases waits for a reconcile pass. An operation that has just released the lock would otherwise seem to have left the
@@ -176,27 +192,27 @@ func (a *adopter) lossReason(ctx context.Context, rec record, holder *LockInfo) 
 	return lossText(rec.Node, err)
 }
 
-func (a *adopter) resumeIfDue(ctx context.Context, spec Spec, last record, isLocked bool) {
+func (a *adopter) resumeIfDue(ctx context.Context, spec Spec, subject string, last record, isLocked bool) {
 	if !last.Resumes {
 		last.ResumePoint = nil
 	}
 	work := spec.Unfinished(last.ResumePoint)
 	if work == nil {
-		delete(a.inherited, spec.Name)
-		delete(a.unlockedSince, spec.Name)
+		delete(a.inherited, subject)
+		delete(a.unlockedSince, subject)
 		return
 	}
-	if isLocked || a.unlockedSince[spec.Name].IsZero() {
-		a.unlockedSince[spec.Name] = time.Now()
+	if isLocked || a.unlockedSince[subject].IsZero() {
+		a.unlockedSince[subject] = time.Now()
 	}
 	facts := resumeFacts{
-		work: *work, last: last.Operation, inherited: a.inherited[spec.Name] == a.recordKey(last),
-		nodesAnswer: a.allAnswer(last.Nodes), locked: isLocked, unlockedFor: time.Since(a.unlockedSince[spec.Name]),
+		work: *work, last: last.Operation, inherited: a.inherited[subject] == a.recordKey(last),
+		nodesAnswer: a.allAnswer(last.Nodes), locked: isLocked, unlockedFor: time.Since(a.unlockedSince[subject]),
 	}
 	if !decideResume(facts) {
 		return
 	}
-	delete(a.unlockedSince, spec.Name)
+	delete(a.unlockedSince, subject)
 	a.resume(ctx, spec, last, *work)
 }
 
