@@ -17,6 +17,31 @@ type BackupReach struct {
 	Newest *Repository `json:"newest,omitempty"`
 }
 
+// BackupWindow is a period in which every time is restorable. It is empty if From is zero, and reaches the present if Limit is zero.
+type BackupWindow struct {
+	From  time.Time `json:"restorable_from,omitzero"`
+	Limit time.Time `json:"restorable_limit,omitzero"`
+}
+
+// usualBackupSkew covers the time between the same scheduled backup of two nodes, which is not worth a remark.
+const usualBackupSkew = time.Hour
+
+// describeSurviving continues [Backups.describeWindow] if the loss of one node would shorten that period.
+func (b *Backups) describeSurviving() string {
+	const prefix = "; if one of these nodes is lost, "
+	switch w := b.Surviving; {
+	case w == nil, b.Reach != nil: // a node is lost already
+		return ""
+	case w.From.IsZero():
+		return prefix + "possibly to no time (pgha backup list)"
+	case !w.Limit.IsZero() && !w.Limit.Equal(b.Limit):
+		return fmt.Sprintf("%spossibly only from %s to %s", prefix, TargetTime(w.From), TargetTime(w.Limit))
+	case w.From.Sub(b.From) > usualBackupSkew:
+		return prefix + "possibly only from " + TargetTime(w.From)
+	}
+	return ""
+}
+
 // Within returns b limited to the repositories of the nodes in reports. The stored window is that of the last primary's scan.
 func (b *Backups) Within(reports map[string]Report, hasPrimary bool) *Backups {
 	if b == nil || !b.On {
@@ -71,7 +96,7 @@ func (b *Backups) describeWindow() string {
 	if c := b.Check; c != nil && c.Problem != "" && !b.LastFull.Started.After(c.Started) {
 		return fmt.Sprintf("backups and WAL from %s to %s are in %s, but their restore check failed", TargetTime(b.From), to, place)
 	}
-	return fmt.Sprintf("%s from %s to %s, from %s", extent, TargetTime(b.From), to, place)
+	return fmt.Sprintf("%s from %s to %s, from %s", extent, TargetTime(b.From), to, place) + b.describeSurviving()
 }
 
 // describeSuspects continues [Backups.describeWindow] with what is known against that period.

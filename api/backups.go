@@ -118,6 +118,8 @@ type Backups struct {
 	NextFull bool      `json:"next_full,omitempty"`
 	// Limit is the time at which missing WAL or a new tablespace ends the restorable period; zero if neither does.
 	Limit time.Time `json:"restorable_limit,omitzero"`
+	// Surviving is the part of that period that remains if any one node of Disks is lost; nil without two such nodes.
+	Surviving *BackupWindow `json:"after_loss_of_a_node,omitempty"`
 	// NewTablespace is the creation time of a tablespace that no backup has yet.
 	NewTablespace time.Time `json:"new_tablespace,omitzero"`
 	// Damaged has the newest backup of each repository, if that backup has page checksum errors.

@@ -231,6 +231,7 @@ func (r *Runner) resume(ctx context.Context, spec Spec, last record, work Unfini
 	run := r.newRun(spec.Name, api.ActorPgha, cancel)
 	if last.ID != "" && last.State != api.OperationDone { // an older version leaves no record
 		run.takeOver(last)
+		run.change(func(rec *record) { rec.Deadline = last.Deadline })
 	} else {
 		run.change(func(rec *record) { rec.Attempt = 1 }) // its failure must not count as a refusal, or it would be tried again
 	}
@@ -242,6 +243,13 @@ func (r *Runner) resume(ctx context.Context, spec Spec, last record, work Unfini
 	spec.Run = func(ctx context.Context, n *node.Node, run *Run, _ json.RawMessage) (any, error) {
 		admitted <- struct{}{}
 		run.Report("%s takes over the interrupted operation", n.Config.Name)
+		// A rollback is also what follows a timeout.
+		if last.Resumes && !last.Deadline.IsZero() && !work.RollsBack {
+			defer r.cancelAtDeadline(run, last.Deadline)()
+		}
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
 		return work.Run(ctx, run)
 	}
 	go func() {

@@ -35,3 +35,20 @@ func (r *Runner) limit(ctx context.Context, spec Spec, timeout time.Duration) (c
 	}
 	return r.n.WhileWorking(ctx, cmp.Or(spec.stallLimit, defaultStallLimit))
 }
+
+// recordDeadline stores the operator's timeout, which is the only deadline of a request's context.
+func (r *Runner) recordDeadline(ctx context.Context, run *Run) {
+	if deadline, ok := ctx.Deadline(); ok {
+		run.change(func(rec *record) { rec.Deadline = r.n.Now().Add(time.Until(deadline)).UTC() })
+	}
+}
+
+// cancelAtDeadline applies the timeout of an earlier attempt, at once if it has passed.
+func (r *Runner) cancelAtDeadline(run *Run, deadline time.Time) (stop func() bool) {
+	cancel := func() { run.cancel(fmt.Errorf("%w within its timeout", errTimeout)) }
+	left := deadline.Sub(r.n.Now())
+	if left <= 0 {
+		cancel()
+	}
+	return time.AfterFunc(left, cancel).Stop
+}

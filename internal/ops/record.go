@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"strings"
+	"time"
 
 	"pgha/api"
 	"pgha/internal/base/stall"
@@ -15,6 +16,8 @@ import (
 // record is an operation as etcd stores it. While the operation runs, Left and Continue say what an interruption would mean.
 type record struct {
 	api.Operation
+	// Deadline is the end of the operator's timeout, if there is one.
+	Deadline time.Time `json:"deadline,omitzero"`
 	// Attempt counts the resumptions. Each has its own key, so that a node that was cut off cannot overwrite a later one.
 	Attempt     int             `json:"attempt,omitempty"`
 	Generation  uint64          `json:"generation,omitempty"`

@@ -161,6 +161,7 @@ func (r *request) repeatWarning(earlier record) string {
 // start runs a new operation, or the next attempt at the earlier one if that has left work.
 func (r *request) start(ctx context.Context, earlier record, work *Unfinished) api.OperationLine {
 	run, spec := r.runner.newRun(r.spec.Name, r.Actor, r.cancel), r.spec
+	r.runner.recordDeadline(ctx, run)
 	command := spec.commandLine(r.Request)
 	run.change(func(rec *record) { rec.Command, rec.Continue, rec.Automatic = command, command, r.isAutomatic })
 	if warning := r.repeatWarning(earlier); warning != "" { // --yes skips the plan

@@ -46,8 +46,9 @@ func Summarize(v settings.Stored, backups []pgbackrest.Backup, gaps []pgbackrest
 // MergeStatus combines the status of the node-local repositories. The restorable period is that of the best repository,
 // preferably without gaps.
 func MergeStatus(all []api.Backups) api.Backups {
-	out := slices.MinFunc(all, func(a, b api.Backups) int { return cmp.Or(windowRank(a)-windowRank(b), a.From.Compare(b.From)) })
+	out := slices.MinFunc(all, compareWindows)
 	out.Damaged, out.Suspects = nil, 0
+	out.Surviving = findSurviving(all)
 	for _, s := range all {
 		out.Suspects += s.Suspects
 		if !s.UnsuspectedFrom.IsZero() {
@@ -63,6 +64,33 @@ func MergeStatus(all []api.Backups) api.Backups {
 		out.Problem = cmp.Or(out.Problem, s.Problem)
 	}
 	return out
+}
+
+// findSurviving returns the period that all repositories but any one can restore. It ignores that several may complement each other.
+func findSurviving(all []api.Backups) *api.BackupWindow {
+	if len(all) < 2 {
+		return nil
+	}
+	var common api.BackupWindow
+	for _, s := range slices.SortedFunc(slices.Values(all), compareWindows)[:2] { // one of the best two remains
+		if s.LastFull == nil {
+			return &api.BackupWindow{}
+		}
+		if s.From.After(common.From) {
+			common.From = s.From
+		}
+		if !s.Limit.IsZero() {
+			common.Limit = dates.Earliest(common.Limit, s.Limit)
+		}
+	}
+	if !common.Limit.IsZero() && !common.Limit.After(common.From) {
+		return &api.BackupWindow{}
+	}
+	return &common
+}
+
+func compareWindows(a, b api.Backups) int {
+	return cmp.Or(windowRank(a)-windowRank(b), a.From.Compare(b.From))
 }
 
 // windowRank orders recovery windows by quality. Lower is better.
