@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -117,7 +118,7 @@ func probeAll(ctx context.Context, d api.LDAP, user string, try prober) (working
 }
 
 // probe takes the steps of a login up to the search for user. Only the search for absentUser may find no entry.
-func probe(ctx context.Context, d api.LDAP, text, user string) (err error) {
+func (m *manager) probe(ctx context.Context, d api.LDAP, text, user string) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	defer func() {
@@ -131,12 +132,16 @@ func probe(ctx context.Context, d api.LDAP, text, user string) (err error) {
 		return fmt.Errorf("cannot connect: %w", err)
 	}
 	context.AfterFunc(ctx, func() { _ = raw.Close() })
-	config := &tls.Config{ServerName: strings.Trim(s.host, "[]"), RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}
-	config.RootCAs.AppendCertsFromPEM(trustedCAs(d))
+	host, postgres := strings.Trim(s.host, "[]"), filepath.Join(m.n.Config.Postgres.BinDir, "postgres")
+	config := &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12}
+	config.InsecureSkipVerify = true // VerifyConnection replaces the standard verification
+	config.VerifyConnection = func(cs tls.ConnectionState) error {
+		return verifyServer(cs.PeerCertificates, host, trustedCAs(d), postgres)
+	}
 	conn, err := startTLS(ctx, raw, config, s.scheme)
 	defer func() { _ = conn.Close() }()
 	if err != nil {
-		return fmt.Errorf("no verified TLS: %w: use a host name that the certificate has, and pass its CA with --ca-file", err)
+		return fmt.Errorf("no verified TLS: %w", err)
 	}
 	if d.BindDN != "" {
 		if err := conn.Bind(d.BindDN, d.BindPassword); err != nil {
@@ -147,6 +152,9 @@ func probe(ctx context.Context, d api.LDAP, text, user string) (err error) {
 		Filter: strings.ReplaceAll(d.Filter, placeholder, user), Attributes: []string{"1.1"}})
 	switch {
 	case goldap.IsErrorWithCode(err, goldap.LDAPResultSizeLimitExceeded):
+	case err != nil && d.BindDN == "":
+		return fmt.Errorf("cannot search %s anonymously: %w: add --bind-dn and --password-file, as Active Directory requires, or check --base-dn",
+			d.BaseDN, err)
 	case err != nil:
 		return fmt.Errorf("cannot search %s: %w: check --base-dn", d.BaseDN, err)
 	case user == anyUser && len(found.Entries) == 0:

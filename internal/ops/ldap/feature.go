@@ -14,7 +14,8 @@ import (
 
 // Feature declares the operations, and the jobs that configure the local PostgreSQL.
 func Feature(n *node.Node, owner *supervisor.User, k *kernel.Kernel) ops.Feature {
-	m := &manager{n: n, owner: owner, kernel: k, stored: ops.NewSealedState[api.LDAP](n, key, "LDAP"), rejected: newRejections(probe)}
+	m := &manager{n: n, owner: owner, kernel: k, stored: ops.NewSealedState[api.LDAP](n, key, "LDAP")}
+	m.rejected = newRejections(m.probe)
 	return ops.Feature{
 		Operations: []ops.Spec{
 			ops.Implement(api.OpLDAPOn, ops.DataNode|ops.Lock, m.planOn, m.turnOn),

@@ -65,7 +65,7 @@ func (m *manager) show(ctx context.Context, _ *node.Node, _ *ops.Run, _ node.Non
 
 // try tests the directory, and that the running PostgreSQL would read pgha's settings of libldap.
 func (m *manager) try(ctx context.Context, d api.LDAP) (none node.None, err error) {
-	if _, err := probeAll(ctx, d, anyUser, probe); err != nil {
+	if _, err := probeAll(ctx, d, anyUser, m.probe); err != nil {
 		return none, cluster.Errorf(cluster.CodeConflict, "%s", err)
 	}
 	conn, err := m.n.ConnectLocalPostgres(ctx)
@@ -149,7 +149,7 @@ func (m *manager) planOn(ctx context.Context, n *node.Node, d api.LDAP) (api.Pla
 		return api.Plan{}, err
 	}
 	// A wrong password must cost one attempt, and not one for each node and server.
-	if err := probe(ctx, d, d.Servers[0], anyUser); err != nil {
+	if err := m.probe(ctx, d, d.Servers[0], anyUser); err != nil {
 		return api.Plan{}, failedTest(n.Config.Name, fmt.Errorf("%s: %w", d.Servers[0], err))
 	}
 	results := tryTask.RunOnAll(ctx, n, d)

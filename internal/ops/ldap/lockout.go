@@ -74,7 +74,7 @@ func (r *rejections) recent(server string) error {
 	return nil
 }
 
-// probe is like the function probe, but repeats a recent rejection without contacting the server.
+// probe is like [manager.probe], but repeats a recent rejection without contacting the server.
 func (r *rejections) probe(ctx context.Context, d api.LDAP, server, user string) error {
 	select {
 	case r.turn <- struct{}{}:
