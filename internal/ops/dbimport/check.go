@@ -64,12 +64,25 @@ func (j *job) check(ctx context.Context) (api.ImportCheck, error) {
 	c.Tables = len(namesOf(all, relation.userTable))
 	c.err = j.src.QueryRow(ctx, `SELECT substring(current_setting('server_version'), '[\w.]+'), pg_database_size(current_database())`).
 		Scan(&c.Version, &c.Bytes)
+	j.checkLibpq(ctx, &c)
 	j.checkCluster(ctx, &c)
 	j.checkContents(ctx, &c, all)
 	if !j.Offline {
 		j.checkReplication(ctx, &c, all)
 	}
 	return c.ImportCheck, c.err
+}
+
+// checkLibpq connects as pg_dump and the subscription will. Unlike Go, libpq needs the root CA, and reads its file as the user postgres.
+func (j *job) checkLibpq(ctx context.Context, c *inspection) {
+	if j.Source.RootCert == "" {
+		return
+	}
+	psql := program{name: "psql", env: []string{"PGPASSWORD=" + j.Source.Password}}
+	if err := j.runProgram(ctx, psql, "--no-psqlrc", "--no-password", "--command=SELECT", "--dbname="+j.Source.conninfo()); err != nil {
+		c.stop("PostgreSQL's programs cannot connect to the source (%s): the file of sslrootcert must have the self-signed root CA, "+
+			"and the user postgres must be able to read it", []string{err.Error()})
+	}
 }
 
 func (j *job) checkCluster(ctx context.Context, c *inspection) {
