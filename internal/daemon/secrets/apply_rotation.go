@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"pgha/api"
@@ -22,7 +21,6 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
-	"pgha/internal/node/programs"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
 	"pgha/supervisor"
@@ -270,7 +268,7 @@ func (m *Manager) checkPatroniPassword(ctx context.Context, w node.World) (strin
 		return "", nil
 	case errors.As(err, &status) && status.Code == http.StatusUnauthorized:
 		// The last reload may have come too early, so repeat it.
-		return "its Patroni has not loaded the new password yet", programs.SignalIfRunning(m.deps.Programs.Patroni, syscall.SIGHUP)
+		return "its Patroni has not loaded the new password yet", m.deps.Programs.RequestPatroniReload()
 	}
 	return "its Patroni does not answer", nil
 }

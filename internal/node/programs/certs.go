@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"syscall"
 
 	"pgha/internal/model/pki"
 	"pgha/supervisor"
@@ -19,7 +18,7 @@ func (m *Manager) ReloadCert(ctx context.Context, role pki.Role) error {
 	case pki.RolePostgres:
 		return m.ReloadPostgres(ctx)
 	case pki.RolePatroni:
-		return SignalIfRunning(m.Patroni, syscall.SIGHUP)
+		return m.RequestPatroniReload()
 	case pki.RoleHAProxy:
 		if m.HAProxy.Status().State != supervisor.Running {
 			return nil // it reads the file when it starts
@@ -31,12 +30,4 @@ func (m *Manager) ReloadCert(ctx context.Context, role pki.Role) error {
 		return m.Runtime.SetCert(ctx, m.n.PKI.BundlePath(role), pem)
 	}
 	return nil
-}
-
-// SignalIfRunning sends sig to p if p is running. A stopped process has nothing to reload.
-func SignalIfRunning(p *supervisor.Process, sig syscall.Signal) error {
-	if p.Status().State != supervisor.Running {
-		return nil
-	}
-	return p.Signal(sig)
 }

@@ -154,6 +154,9 @@ func (m *Manager) ReconcilePatroni(ctx context.Context, w node.World) error {
 			return err
 		}
 	}
+	if err := m.sendDueReload(); err != nil {
+		return err
+	}
 	switch m.Patroni.Status().State {
 	case supervisor.Stopped, supervisor.Waiting:
 	default:
@@ -177,8 +180,8 @@ func (m *Manager) ReconcilePatroni(ctx context.Context, w node.World) error {
 
 // reloadPatroni makes a running Patroni reload its configuration without waiting for its next cycle.
 func (m *Manager) reloadPatroni(ctx context.Context, w node.World) error {
-	if err := SignalIfRunning(m.Patroni, syscall.SIGHUP); err != nil {
-		return fmt.Errorf("reload Patroni: %w", err)
+	if err := m.RequestPatroniReload(); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
