@@ -72,9 +72,10 @@ var Clients = []Client{
 		Note: "Timeout also limits the wait for a free connection of the pool. Raise it if requests can queue for longer.",
 	},
 	{
-		Name: "prisma", Title: "Prisma 6 or older", OneAddress: true, Untested: true, Password: "the URL, in place of PASSWORD",
+		Name: "prisma", Title: "Prisma's native engine", OneAddress: true, Untested: true, Password: "the URL, in place of PASSWORD",
 		ReplyOption: "socket_timeout", Pooled: "pgbouncer=true",
-		Note: "This URL is for Prisma's native engine, and fails with @prisma/adapter-pg. For that adapter, pass the pool of " +
+		Note: "This URL is for Prisma's native engine: the client of Prisma 6 or older, and the migrations of Prisma 7. " +
+			"It fails with @prisma/adapter-pg. For that adapter, pass the pool of " +
 			"--client node-postgres to new PrismaPg(pool). Prefer the adapter: the URL cannot set keepalives, so without " +
 			"--reply-timeout a running statement can wait for a failed host for over two hours.",
 		CANote: "Prisma looks for sslcert in the directory of schema.prisma, and reads only its first certificate. Before a " +
