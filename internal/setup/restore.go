@@ -173,6 +173,7 @@ func (r *restoreRun) restoreData(ctx context.Context, cfg config.File) error {
 	} else {
 		r.Progress("the database is restored; its last commit was at %s", newest.UTC().Format(utcLayout))
 	}
+	r.reportWALConsumers()
 	if !r.Clone && !r.Key.Local { // check again: the restore may have taken hours
 		if err := r.restorer.WaitArchiveIdle(ctx, r.target, r.Progress); err != nil {
 			return err

@@ -20,6 +20,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
 	"pgha/internal/node/programs"
+	"pgha/internal/ops"
 	"pgha/internal/ops/backup/recoverybundle"
 	"pgha/internal/ops/recovery"
 	"pgha/internal/ops/restore/check"
@@ -91,6 +92,7 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 	for _, line := range slices.Concat(r.describeBackup(ctx), r.describeStoreTime(r.target.LastArchived()), r.restorer.Losses()) {
 		r.Progress("%s", line)
 	}
+	r.reportWALConsumers()
 	if r.target.Warning != "" {
 		r.Progress("warning: %s", r.target.Warning)
 	}
@@ -106,6 +108,16 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 		r.Progress("note: %s", note)
 	}
 	return r.checkRestorable(ctx, cfg)
+}
+
+// reportWALConsumers names the physical slots of the original's tools. A copy has none.
+func (r *restoreRun) reportWALConsumers() {
+	if r.Clone {
+		return
+	}
+	for _, note := range ops.WALConsumerNotes(r.saved.Settings.Slots) {
+		r.Progress("warning: %s", note)
+	}
 }
 
 // listBackups fails with a remedy if the repository cannot be read.

@@ -24,6 +24,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
+	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
 )
 
@@ -185,8 +186,18 @@ func (r *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 	if r.n.World().Settings.Strict && !req.Detach {
 		p.Warnings = append(p.Warnings, "in strict mode, writes wait until a second data node has joined")
 	}
+	p.Warnings = append(p.Warnings, ops.WALConsumerNotes(b.endangeredSlots(r.n.World().Settings, p.Complete))...)
 	p.Refusal = decideRecover(o)
 	return p, b, context.Cause(ctx) // to an interrupted check, every member seems lost
+}
+
+// endangeredSlots returns the physical slots whose consumers may not follow the recovery. They follow an ordinary promotion of a node
+// that has every commit. Without data, the restore that comes next names them.
+func (s sourceState) endangeredSlots(settings cluster.Settings, hasEveryCommit bool) []string {
+	if s.detached || s.lacksData || hasEveryCommit && !s.data.fork {
+		return nil
+	}
+	return settings.Slots
 }
 
 // planData adds the repository to o, and what it means for this node's data to b.

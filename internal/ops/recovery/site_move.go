@@ -82,6 +82,7 @@ func (r *Recovery) forceMove(ctx context.Context, run *ops.Run, o moveObservatio
 		return err
 	}
 	r.n.Event(api.EventRecovery, o.self.Name, run.Actor(), "site %s was made active by force. %s", o.self.SiteName(), loss)
+	run.ReportWALConsumers(o.world.Settings.Slots)
 	return r.awaitPrimary(context.WithoutCancel(ctx), run)
 }
 

@@ -129,22 +129,24 @@ func checkSlotNameConflicts(t *testing.T, c *clustertest.Cluster) {
 	c.AwaitHealthy(t)
 }
 
-// manual holds the commands of a documentation page and tracks which have been run.
-type manual struct {
+// manualPage holds the commands of a documentation page and tracks which have been run.
+type manualPage struct {
 	c        *clustertest.Cluster
 	dir      string // the clients' working directory, shared by all hosts
 	lines    []string
 	executed map[string]bool
 }
 
-func readManual(t *testing.T, c *clustertest.Cluster) *manual {
+func readManual(t *testing.T, c *clustertest.Cluster) *manualPage {
 	t.Helper()
 	page, err := os.ReadFile("../../../docs/logical-replication.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &manual{c: c, executed: map[string]bool{}}
-	for line := range strings.Lines(string(page)) {
+	m := &manualPage{c: c, executed: map[string]bool{}}
+	before, barman, _ := strings.Cut(string(page), "\n## Barman\n") // TestOtherPrograms runs that section
+	_, after, _ := strings.Cut(barman, "\n## ")
+	for line := range strings.Lines(before + after) {
 		if command, ok := strings.CutPrefix(line, "    "); ok {
 			m.lines = append(m.lines, strings.TrimSpace(command))
 		}
@@ -166,7 +168,7 @@ func readManual(t *testing.T, c *clustertest.Cluster) *manual {
 }
 
 // command finds the documented command that starts with words[0] and contains the other words, and adapts it to this cluster.
-func (m *manual) command(t *testing.T, host string, words ...string) *exec.Cmd {
+func (m *manualPage) command(t *testing.T, host string, words ...string) *exec.Cmd {
 	t.Helper()
 	i := slices.IndexFunc(m.lines, func(l string) bool {
 		return strings.HasPrefix(l, words[0]) && !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(l, w) })
@@ -180,24 +182,24 @@ func (m *manual) command(t *testing.T, host string, words ...string) *exec.Cmd {
 	return m.shell(clustertest.Within(t, 5*clustertest.Timeout), host, "exec "+line)
 }
 
-func (m *manual) run(t *testing.T, host string, words ...string) {
+func (m *manualPage) run(t *testing.T, host string, words ...string) {
 	t.Helper()
 	if out, err := m.command(t, host, words...).CombinedOutput(); err != nil {
 		t.Fatalf("%q: %v: %s", words, err, out)
 	}
 }
 
-func (m *manual) unusedCommands() []string {
+func (m *manualPage) unusedCommands() []string {
 	return slices.DeleteFunc(slices.Clone(m.lines), func(l string) bool { return m.executed[l] })
 }
 
 // shell returns a command that runs line with pgha and the PostgreSQL tools in PATH.
-func (m *manual) shell(ctx context.Context, host, line string) *exec.Cmd {
+func (m *manualPage) shell(ctx context.Context, host, line string) *exec.Cmd {
 	const env = `PATH=%s:$(ls -d /usr/lib/postgresql/*/bin | tail -n 1):$PATH PGPASSWORD=secret PGHOST=%[2]s PGUSER=postgres; export PATH PGPASSWORD PGHOST PGUSER; cd %[2]s 2>/dev/null; `
 	return m.c.Host(host).Command(ctx, "/bin/sh", "-c", fmt.Sprintf(env, filepath.Dir(bin), m.dir)+line)
 }
 
-func (m *manual) sql(t *testing.T, host, program, statement string) string {
+func (m *manualPage) sql(t *testing.T, host, program, statement string) string {
 	t.Helper()
 	out, err := m.shell(clustertest.Within(t, clustertest.Timeout), host,
 		program+` -XAtq -v ON_ERROR_STOP=1 -c "`+statement+`"`).CombinedOutput()
@@ -208,7 +210,7 @@ func (m *manual) sql(t *testing.T, host, program, statement string) string {
 }
 
 // start runs a documented command in the background. The returned function stops it with SIGINT.
-func (m *manual) start(t *testing.T, words ...string) (*outputBuffer, func()) {
+func (m *manualPage) start(t *testing.T, words ...string) (*outputBuffer, func()) {
 	t.Helper()
 	cmd, out := m.command(t, "witness", words...), &outputBuffer{}
 	cmd.Stdout, cmd.Stderr = out, out
@@ -298,7 +300,7 @@ func (o *outputBuffer) checkChanges(t *testing.T, writes []testbed.Write) {
 }
 
 // startSubscriber starts a separate PostgreSQL on the witness's host and creates the subscribed table.
-func startSubscriber(t *testing.T, m *manual) {
+func startSubscriber(t *testing.T, m *manualPage) {
 	t.Helper()
 	script := fmt.Sprintf(`set -e
 PATH=$(ls -d /usr/lib/postgresql/*/bin | tail -n 1):$PATH
@@ -319,7 +321,7 @@ psql -h %[1]s -X -q -c "CREATE TABLE t (id bigint PRIMARY KEY, at timestamptz)"`
 
 // awaitSubscriberRows waits until the subscriber has every acknowledged write. It may have an extra row that the lost primary
 // sent before the replica received it.
-func awaitSubscriberRows(t *testing.T, m *manual, writes []testbed.Write) {
+func awaitSubscriberRows(t *testing.T, m *manualPage, writes []testbed.Write) {
 	t.Helper()
 	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "the subscriber to have all rows", func() error {
 		rows := map[string]bool{}
@@ -339,7 +341,7 @@ func awaitSubscriberRows(t *testing.T, m *manual, writes []testbed.Write) {
 }
 
 // awaitSlots waits until the named slots are usable on host.
-func awaitSlots(t *testing.T, m *manual, host string, names ...string) {
+func awaitSlots(t *testing.T, m *manualPage, host string, names ...string) {
 	t.Helper()
 	list := "'" + strings.Join(names, "', '") + "'"
 	awaitRow(t, m, host, "the slots "+list,
@@ -347,7 +349,7 @@ func awaitSlots(t *testing.T, m *manual, host string, names ...string) {
 }
 
 // awaitRow waits until query returns a row on host, tolerating restarts.
-func awaitRow(t *testing.T, m *manual, host, desc, query string) {
+func awaitRow(t *testing.T, m *manualPage, host, desc, query string) {
 	t.Helper()
 	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), desc+" on "+host, func() error {
 		out, err := m.shell(clustertest.Within(t, clustertest.Timeout), host,
@@ -363,7 +365,7 @@ func awaitRow(t *testing.T, m *manual, host, desc, query string) {
 }
 
 // allowOutputPlugin runs the manual's command, which only a PostgreSQL that knows the parameter may accept.
-func allowOutputPlugin(t *testing.T, m *manual) {
+func allowOutputPlugin(t *testing.T, m *manualPage) {
 	t.Helper()
 	const name = "output_plugin_libraries"
 	out, err := m.command(t, "n1", "pgha config set", name).CombinedOutput()

@@ -3,12 +3,14 @@ package external
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgsession"
 	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
 )
 
 // inventoryTimeout keeps a damaged primary from delaying the plan of its restore.
@@ -17,7 +19,8 @@ const inventoryTimeout = 10 * time.Second
 // Inventory names the objects whose state a restore does not bring back.
 type Inventory struct {
 	Unlogged, Slots, Subscriptions []string
-	Complete                       bool // all databases were read
+	PhysicalSlots                  []string // of outside tools
+	Complete                       bool     // all databases were read
 }
 
 // ReadInventory reads the databases that it can reach.
@@ -25,8 +28,9 @@ func ReadInventory(ctx context.Context, connect pgsession.Connector) (inv Invent
 	var databases []string
 	err := withDatabase(ctx, connect, "postgres", func(conn *pgx.Conn) error {
 		return conn.QueryRow(ctx, "SELECT ARRAY("+OpenDatabasesSQL+"), ARRAY("+subscriptionNamesSQL+subscriptionStarted+`),
-ARRAY(SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary)`,
-		).Scan(&databases, &inv.Subscriptions, &inv.Slots)
+ARRAY(SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary),
+ARRAY(SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary)`,
+		).Scan(&databases, &inv.Subscriptions, &inv.Slots, &inv.PhysicalSlots)
 	})
 	inv.Complete = err == nil
 	for _, database := range databases {
@@ -50,6 +54,10 @@ func PrimaryInventory(ctx context.Context, n *node.Node, leader string) (inv Inv
 	if !inv.Complete {
 		inv.Slots = append(inv.Slots, DeclaredSlots(n.World().View.Config)...)
 	}
+	for _, m := range n.World().Members {
+		inv.PhysicalSlots = slices.DeleteFunc(inv.PhysicalSlots, func(slot string) bool { return slot == patroni.SlotName(m.Name) })
+	}
+	inv.PhysicalSlots = append(inv.PhysicalSlots, n.World().Settings.Slots...)
 	return inv
 }
 

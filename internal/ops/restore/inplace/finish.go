@@ -40,6 +40,7 @@ func (s *stage) finish(ctx context.Context) (api.Restored, error) {
 		s.run.Report("a full backup follows automatically")
 	}
 	s.reportFormerData(&out)
+	s.run.ReportWALConsumers(s.n.World().Settings.Slots)
 	s.record.Current, s.record.Last = nil, &op
 	if err := s.state.save(ctx, s.record, s.rev); err != nil {
 		return out, err

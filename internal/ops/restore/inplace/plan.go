@@ -10,6 +10,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/node"
+	"pgha/internal/ops"
 	"pgha/internal/ops/restore/check"
 	"pgha/internal/ops/restore/engine"
 	"pgha/internal/ops/restore/external"
@@ -209,8 +210,9 @@ func formatWriteCount(count int64) string {
 
 // losses returns the plan lines for the state that the operation does not bring back. An undo saves unlogged rows in exportDir.
 func (op operation) losses(inv external.Inventory, exportDir string) []string {
+	lines := inv.InPlaceLosses(op.rewinds())
 	if op.resumesFormerData() {
-		return inv.UndoLosses(op.Node, exportDir)
+		lines = inv.UndoLosses(op.Node, exportDir)
 	}
-	return inv.InPlaceLosses(op.rewinds())
+	return append(lines, ops.WALConsumerNotes(inv.PhysicalSlots)...)
 }

@@ -12,6 +12,7 @@ import (
 func TestPlansListLosses(t *testing.T) {
 	inv := external.Inventory{
 		Unlogged: []string{"app.public.carts"}, Slots: []string{"warehouse"}, Subscriptions: []string{"app.prices"}, Complete: true,
+		PhysicalSlots: []string{"vault"},
 	}
 	past := operation{Target: target.Target{At: time.Unix(1, 0)}}
 	const all = "carts warehouse prices passwords"
@@ -19,10 +20,10 @@ func TestPlansListLosses(t *testing.T) {
 		lines      []string
 		has, lacks string
 	}{
-		"time":             {past.losses(inv, "/saved"), all, "/saved"},
+		"time":             {past.losses(inv, "/saved"), all + " vault", "/saved"},
 		"restore point":    {operation{Target: target.Target{Point: "p"}}.losses(inv, ""), all, "saved"},
-		"latest":           {operation{}.losses(inv, ""), "carts warehouse", "prices"},
-		"undo":             {operation{Undo: true}.losses(inv, "/saved"), all + " /saved", "backup"},
+		"latest":           {operation{}.losses(inv, ""), "carts warehouse vault", "prices"},
+		"undo":             {operation{Undo: true}.losses(inv, "/saved"), all + " /saved vault", "No backup"},
 		"undo from backup": {operation{Undo: true, FromRepo: true}.losses(inv, "/saved"), all, "/saved"},
 		"no primary":       {past.losses(external.Inventory{}, ""), "unlogged slots Subscriptions passwords", "none"},
 		"beside":           {inv.BesideLosses(), all, "lost"},
