@@ -127,7 +127,7 @@ func printMonitoringSetup(w io.Writer, dir, installDir string, s metrics.ScrapeC
 	fmt.Fprintf(w, `
 1. Copy them to %[1]s where Prometheus runs, and let its user read them:
      chown -R prometheus: %[1]s
-2. Put into its prometheus.yml:
+2. In its prometheus.yml, replace the key rule_files by these lines, and keep any files that it lists:
      rule_files: [%[1]s/rules.yml]
      scrape_config_files: [%[1]s/scrape-*.yml]
    Prometheus before 2.43 (Debian 12) does not know the second line: append the entry
