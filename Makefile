@@ -39,7 +39,11 @@ CLIENT_PACKAGES = \
 	default-jdk-headless libpostgresql-jdbc-java libhikaricp-java libslf4j-java nodejs
 
 EXTENDED_PACKAGES = $(FULL_PACKAGES) \
-	ansible-core etcd-server $(BROWSER_PACKAGE) postgresql-$(PG_MAJOR)-postgis-3 postgresql-$(PG_MAJOR)-partman xfsprogs $(VM_PACKAGES)
+	ansible-core etcd-server $(BROWSER_PACKAGE) postgresql-$(PG_MAJOR)-postgis-3 postgresql-$(PG_MAJOR)-partman xfsprogs $(VM_PACKAGES) \
+	$(if $(filter $(MAIN_SYSTEM),$(CODENAME)),$(OTHER_PROGRAMS))
+# The programs of TestOtherPrograms. Debian 12 lacks ntfy and pgvector.
+OTHER_PROGRAMS = \
+	barman samba-ad-dc samba-ad-provision ntfy postgresql-$(PG_MAJOR)-pgvector prometheus-alertmanager nagios-nrpe-server nagios-nrpe-plugin sudo
 # Packages for booting a virtual machine.
 VM_PACKAGES = qemu-system-x86 seabios busybox-static kmod
 

@@ -23,8 +23,8 @@ func TestCheckNeedsRootCA(t *testing.T) {
 	issuer := root.CA(t, "issuer")
 	leaf := issuer.Server(t, 0, func(c *x509.Certificate) { c.IPAddresses = []net.IP{net.IPv4(127, 0, 0, 1)} })
 	for name, text := range map[string]string{"server.crt": leaf.PEM + issuer.PEM, "server.key": leaf.KeyPEM} {
-		// The server's user must own the files.
-		must.Succeed(t, p.from.Command(t.Context(), "/usr/bin/install", "-m600", "/dev/null", filepath.Join(p.from.Dir, "data", name)).Run())
+		path := filepath.Join(p.from.Dir, "data", name) // the server's user must own it
+		must.Succeed(t, p.from.Command(t.Context(), "/usr/bin/install", "-m600", "/dev/null", path).Run())
 		p.from.WriteConfig(t, name, text)
 	}
 	p.from.SQL(t, "postgres", "ALTER SYSTEM SET ssl = on", "SELECT pg_reload_conf()")
