@@ -188,7 +188,7 @@ func roleFaults(role string) []hostFault {
 	faults := []hostFault{
 		{how: "nologin", inject: `sql -c "ALTER ROLE $role NOLOGIN"`, isWhole: hasRights, undo: `sql -c "ALTER ROLE $role LOGIN"`},
 	}
-	// PostgreSQL neither drops nor demotes its first superuser. Its password belongs to the operator, and admits nobody.
+	// PostgreSQL neither drops nor demotes its first superuser. pgha uses no password for that role.
 	if role != "postgres" {
 		faults = append(faults,
 			hostFault{how: "password", inject: `password >old; sql -c "ALTER ROLE $role PASSWORD 'another'"; password >new`,
