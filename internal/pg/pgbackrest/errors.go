@@ -20,14 +20,15 @@ type Error struct {
 	Output  string   // pgBackRest's output, for logs
 	Found   Evidence // see [EvidenceIn]
 
-	deniedPath string // see [DeniedPath]
+	deniedPath  string // see [DeniedPath]
+	keyRejected bool
 }
 
 // Error returns Message, which is self-contained.
 func (e *Error) Error() string { return e.Message }
 
 // IsKeyRejected reports whether a different access key might succeed.
-func (e *Error) IsKeyRejected() bool { return strings.HasPrefix(e.Message, msgKeyRejected) }
+func (e *Error) IsKeyRejected() bool { return e.keyRejected }
 
 // DeniedPath returns the path that the user postgres may not access, if that is why a command failed with err. Otherwise it returns "".
 func DeniedPath(err error) string {
@@ -197,6 +198,7 @@ func newError(command string, code int, output string) *Error {
 	output = sanitize(output)
 	e := &Error{Command: command, Code: code, Output: output}
 	rule := findErrorRule(code, output)
+	e.keyRejected = rule.message == msgKeyRejected
 	switch {
 	case rule.message == unexplained:
 		e.Message = fmt.Sprintf("pgBackRest %s failed (error %d): %s", command, code, quoteCause(output))

@@ -103,7 +103,8 @@ func (k RecoveryKey) OpenRepository(dir, dataDir string, user *syscall.Credentia
 	locks := filepath.Join(dir, "locks")
 	c := pgbackrest.Config{
 		Repos: []pgbackrest.Repo{{Number: repository.External, Store: store, ID: k.ClusterID,
-			Passphrase: k.Secrets.Passphrase, Key: k.Secrets.Key, CA: store.TrustedCA(k.Secrets.CA), RetentionDays: settings.MaxRetentionDays}},
+			Passphrase: k.Secrets.Passphrase, Key: k.Secrets.Key, CA: store.TrustedCA(k.Secrets.CA),
+			RetentionDays: settings.MaxRetentionDays}},
 		DataDir: dataDir, SocketDir: dir, Port: config.Default().Ports.Postgres, LockDir: locks, Processes: host.CPUs(), SideFileDir: dir,
 	}
 	text, err := c.Render()
