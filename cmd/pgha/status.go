@@ -96,15 +96,8 @@ func printStatus(w io.Writer, s api.Status, verbose bool) {
 	}
 	printToDo(w, s.ToDo)
 	printAcknowledgeHint(w, s)
-	generation := ""
-	if s.Generation > 1 {
-		generation = fmt.Sprintf(", generation %d", s.Generation)
-	}
-	if s.Detached {
-		generation += ", DETACHED COPY"
-	}
 	fmt.Fprintln(w)
-	printLine("Cluster  %s (%s)%s, seen by %s", s.Cluster, s.ClusterID, generation, s.SeenBy)
+	printLine("Cluster  %s (%s)%s, seen by %s", s.Cluster, s.ClusterID, describeGeneration(s), s.SeenBy)
 	if text := s.SitesText(); text != "" {
 		printLine("Sites    %s", text)
 	}
@@ -186,4 +179,15 @@ func formatEndpoints(endpoints []string, members []api.MemberStatus) string {
 		out = append(out, endpoint)
 	}
 	return strings.Join(out, "  ")
+}
+
+// describeGeneration continues the cluster's name if the cluster was recovered, or is a test copy.
+func describeGeneration(s api.Status) (text string) {
+	if s.Generation > 1 {
+		text = fmt.Sprintf(", generation %d", s.Generation)
+	}
+	if s.Detached {
+		text += ", DETACHED COPY"
+	}
+	return text
 }
