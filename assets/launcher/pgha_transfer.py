@@ -123,7 +123,8 @@ def checkpoint_progress() -> bytes:
 
 def workers(process: Any) -> list[Any]:
     """Returns the processes whose work is a transfer's. The children of pg_rewind run a crash recovery or fetch WAL."""
-    return [process] + (process.children(recursive=True) if process.name() == 'pg_rewind' else [])
+    children = process.children(recursive=True) if process.name() == 'pg_rewind' else []
+    return [process, *children]
 
 
 def activity(process: Any, data_dir: str) -> list[Any]:
