@@ -39,10 +39,7 @@ func hostKeyToConfirm(c *cli.Context, store pgbackrest.Store) (string, error) {
 
 // withHostKey checks the SSH server of a recovery key, and applies --host-key.
 func withHostKey(c *cli.Context, key recoverybundle.RecoveryKey) (recoverybundle.RecoveryKey, error) {
-	store, err := pgbackrest.ParseStore(key.Store)
-	if err != nil {
-		return key, err
-	}
+	store, _ := pgbackrest.ParseStore(key.Store) // the restore reports an invalid URL
 	if store.Kind != pgbackrest.SFTP {
 		return key, pgbackrest.CheckNoHostKey(c.String(hostKeyFlag))
 	}

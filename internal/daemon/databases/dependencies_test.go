@@ -39,7 +39,7 @@ func TestMissingDependencies(t *testing.T) {
 			missing(postgres.DependencyExtension, "pg_cron", "app")}, "library pg_cron", "calls to it in database app fail here",
 			"apt install postgresql-15-cron", "has no library pg_cron, which database app uses"},
 		{"library that nobody has a package of", true, []postgres.Dependency{missing(postgres.DependencyLibrary, "/opt/own.so", "app")},
-			"library own", "fail here", "dpkg -S 'own.so'", "has no library own"},
+			"library own", "fail here", "dpkg -S own.so", "has no library own"},
 		{"library of all sessions", true, []postgres.Dependency{missing(postgres.DependencySessionPreload, "pg_cron")}, "library pg_cron",
 			"connections to all databases fail", "apt install", "rejects connections to all databases"},
 		{"library of the server", false, []postgres.Dependency{missing(postgres.DependencySharedPreload, "pg_cron")},

@@ -36,6 +36,9 @@ func TestObstacles(t *testing.T) {
 	must.Succeed(t, err)
 	defer home.Close()
 	must.Succeed(t, unix.Unshare(unix.CLONE_NEWNET))
+	far, err := netns.Get() // without it, that namespace and its link would end with the listener
+	must.Succeed(t, err)
+	defer far.Close()
 	shell("ip link add far up type veth peer lan netns " + namespacePath(home) + "; ip address add 10.1.0.2/24 dev far")
 	listener, err := net.Listen("tcp", peer.String())
 	must.Succeed(t, err)

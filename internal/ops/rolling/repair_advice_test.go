@@ -53,7 +53,7 @@ func TestRestoreAdvice(t *testing.T) {
 		expired int
 		want    string
 	}{
-		{"table table", 0, "discards no write:\n  pgha restore --to latest --database 'it'\\''s' --table 'public.x'\nThe next"},
+		{"table table", 0, "discards no write:\n  pgha restore --to latest --database 'it'\\''s' --table public.x\nThe next"},
 		{"catalog table", 0, "\n  pgha restore --to latest\nThe next"},
 		{"filenodes", 0, "\n  pgha restore --to latest\nThe next"},
 		{"xact", 0, "ALL later writes in all databases:\n  pgha restore --to 2026-12-03T00:00:00Z --beside"},
