@@ -31,7 +31,7 @@ func TestBackupHealth(t *testing.T) {
 		r.AwaitNoFindings(t, "witness")
 		repoDir := strings.TrimPrefix(s.Backups.Store, "file://")
 		clustertest.Must(t, os.Chmod(repoDir, 0))
-		r.AwaitFinding(t, "witness", "backup-store", doctor.Warning, "the user postgres is not permitted", "chown -h postgres: '"+repoDir)
+		r.AwaitFinding(t, "witness", "backup-store", doctor.Warning, "the user postgres is not permitted", "chown -h postgres: "+repoDir)
 		clustertest.Must(t, os.Chmod(repoDir, 0o700))
 		r.AwaitNoFindings(t, "witness") // if a scan failed meanwhile, its retry takes two minutes
 		r.RequireNoClientErrors(t, w)
