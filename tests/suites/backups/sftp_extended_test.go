@@ -90,9 +90,12 @@ func (r sftpRig) restoreInPlace(t *testing.T) {
 	r.Query(t, "n1", "CREATE TABLE kept AS SELECT generate_series(1, 100) AS id")
 	r.MustRun(t, "n1", "backup", "point", "before")
 	r.Query(t, "n1", "DROP TABLE kept")
+	began := time.Now()
 	r.MustRun(t, "n1", "restore", "--to", "point:before", "--yes")
 	r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM kept", "100")
-	r.MustRun(t, "n1", "backup", "now", "--full")
+	r.AwaitStatus(t, "n1", "the full backup that follows a restore", func(s api.Status) bool {
+		return s.Backups != nil && s.Backups.LastFull != nil && s.Backups.LastFull.Started.After(began) && len(s.Operations) == 0
+	})
 	r.RecoveryKeyFile(t, "n1")
 	r.AwaitHealthy(t)
 }

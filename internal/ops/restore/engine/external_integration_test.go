@@ -106,7 +106,7 @@ SELECT pg_create_logical_replication_slot(name, 'pgoutput') FROM unnest('{kept,r
 		t.Errorf("logical slots on disk: %s", got)
 	}
 	inventory := external.ReadInventory(t.Context(), s.Connect)
-	if got := fmt.Sprint(inventory); got != `{[template1.public.carts] [kept reused] [template1."it's"] true}` {
+	if got := fmt.Sprint(inventory); got != `{[template1.public.carts] [kept reused] [template1."it's"] [n2] true}` {
 		t.Errorf("inventory: %s", got)
 	}
 	const enabled = "SELECT count(*) FROM pg_subscription WHERE subenabled"
