@@ -134,8 +134,9 @@ func TestRestoreWholeCluster(t *testing.T) {
 	sql("DROP TABLE invoices")
 	sql("DROP TABLESPACE fast")
 	r.AwaitStatus(t, "n1", "a full backup of the new history", func(s api.Status) bool {
-		primary, _ := s.Member(s.Leader)
-		return s.Backups != nil && s.Backups.LastFull != nil && int(s.Backups.LastFull.Timeline) == primary.Timeline
+		primary := slices.IndexFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == s.Leader })
+		hasFull := s.Backups != nil && s.Backups.LastFull != nil
+		return hasFull && primary >= 0 && int(s.Backups.LastFull.Timeline) == s.Members[primary].Timeline
 	})
 	r.checkHostLossDuringRestore(t)
 	for _, host := range []string{"n1", "n2"} {
