@@ -272,6 +272,8 @@ ifeq ($(ROWS),major)
 	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Pause -benchtime $(RUNS)x ./tests/suites/major
 else ifeq ($(ROWS),verify)
 	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Verification -benchtime $(RUNS)x ./tests/suites/backups
+else ifeq ($(ROWS),sftp)
+	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench SFTPBackup -benchtime $(RUNS)x ./tests/suites/backups
 else ifeq ($(ROWS),import)
 	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Comparison -benchtime $(RUNS)x ./internal/ops/dbimport
 else

@@ -54,9 +54,8 @@ func causeJob(n *node.Node, isFailing func() bool, startFailure func() string, f
 
 // programState is what a node knows of its programs without asking them. A witness has none.
 type programState struct {
-	isDown       bool     // PostgreSQL or a supervised program does not run
-	startFailure string   // why PostgreSQL has not started
-	exits        []string // the programs that have just failed to start, with their last output
+	isDown bool     // PostgreSQL or a supervised program does not run
+	exits  []string // the programs that have just failed to start, with their last output
 }
 
 func (d *Daemon) programState() programState {
@@ -64,10 +63,7 @@ func (d *Daemon) programState() programState {
 		return programState{}
 	}
 	server := d.watcher.Latest().Kind
-	state := programState{
-		isDown:       server != postgres.Primary && server != postgres.Recovery,
-		startFailure: d.databases.NotRunningReason(api.PostgresReport{}),
-	}
+	state := programState{isDown: server != postgres.Primary && server != postgres.Recovery}
 	for _, p := range d.programs.Children() {
 		st := p.Status()
 		state.isDown = state.isDown || st.State != supervisor.Running
@@ -81,7 +77,13 @@ func (d *Daemon) programState() programState {
 // isFailing reports whether a program of this node does not run, or a component has failed. It reads only memory.
 func (d *Daemon) isFailing() bool { return d.programState().isDown || len(d.Conditions()) > 0 }
 
-func (d *Daemon) startFailure() string { return d.programState().startFailure }
+// startFailure returns why PostgreSQL has not started, or "".
+func (d *Daemon) startFailure() string {
+	if d.Config.Role != cluster.RoleData {
+		return ""
+	}
+	return d.databases.NotRunningReason(api.PostgresReport{})
+}
 
 func (d *Daemon) findCause(ctx context.Context) error {
 	if d.opts.Doctor == nil {
@@ -96,8 +98,7 @@ func (d *Daemon) findCause(ctx context.Context) error {
 
 // symptoms returns the messages of all that fails on this node, or "".
 func (d *Daemon) symptoms() string {
-	state := d.programState()
-	lines := append([]string{state.startFailure}, state.exits...)
+	lines := append([]string{d.startFailure()}, d.programState().exits...)
 	for _, c := range d.Conditions() {
 		if c.Subject != subjectCause {
 			lines = append(lines, c.Message)

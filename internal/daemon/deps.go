@@ -3,7 +3,6 @@ package daemon
 import (
 	"context"
 	"errors"
-	"os"
 	"syscall"
 	"time"
 
@@ -27,7 +26,6 @@ import (
 	"pgha/internal/ops/restore/sidecopy"
 	"pgha/internal/pg/haproxy"
 	"pgha/internal/pg/patroni"
-	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/postgres"
 )
 
@@ -117,10 +115,16 @@ func (d *Daemon) backupDeps() backup.Deps {
 func (d *Daemon) restoreDeps() restore.Deps {
 	return restore.Deps{
 		Repository: func() selection.Repository {
-			if _, err := os.Stat(d.Paths.BackupConf()); err != nil {
-				return nil // backups are off
+			if current, isOn := d.backups.CurrentRepository(); isOn {
+				return current
 			}
-			return d.backups.LocalFirstReader(pgbackrest.Runner{Config: d.Paths.BackupConf(), Command: d.programs.DatabaseCommand})
+			return nil
+		},
+		ContinuedRepository: func() selection.Repository {
+			if continued, exists := d.backups.ContinuedRepository(); exists {
+				return continued
+			}
+			return nil
 		},
 		FormerRepositories: func() (all []selection.Repository) {
 			for _, repository := range d.backups.FormerRepositories() {

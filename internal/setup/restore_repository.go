@@ -96,6 +96,10 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 	if r.target.Warning != "" {
 		r.Progress("warning: %s", r.target.Warning)
 	}
+	if r.Clone && r.target.ExpiresNext && !r.Key.Local {
+		r.Progress("warning: this time needs the oldest backup, which can expire during the restore. " +
+			"To prevent that, first repeat pgha backup on with a higher --keep on the original cluster")
+	}
 	if !r.Clone && (bundle.Legacy || r.StoreMoved || r.Key.Local) {
 		r.Progress("warning: lost hosts that run an older pgha, or use another copy of the repository, " +
 			"cannot detect this restore and would accept writes: destroy them, or run pgha reset there")

@@ -7,6 +7,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
+	"pgha/internal/pg/pgbackrest"
 	"pgha/supervisor"
 )
 
@@ -133,6 +134,7 @@ func dataNodeFiles(p config.Paths, keys pki.Dir, owners Owners) []accessRule {
 		accessRule{path: p.LogFiles().Postgres, dir: true, mode: 0o750, ownerOnly: true},
 		accessRule{path: p.Backup(), dir: true, mode: 0o750, gid: pg, needs: 0o050, optional: true},
 		accessRule{path: p.BackupConf(), mode: 0o640, gid: pg, needs: 0o040, optional: true},
+		accessRule{path: filepath.Join(p.Backup(), pgbackrest.SideFilePrefix+"*"), mode: 0o640, gid: pg, needs: 0o040, optional: true},
 		accessRule{path: p.BackupConnect(), mode: 0o755, gid: pg, needs: 0o050, optional: true},
 		accessRule{path: p.BackupSettings(), mode: 0o600, optional: true, ifLost: Discarded},
 	)...)

@@ -43,9 +43,14 @@ func (m *Manager) ArchiveReport(primary bool) *api.ArchiveReport { return m.arch
 // UnblockShutdown keeps an unreachable repository from delaying PostgreSQL's shutdown.
 func (m *Manager) UnblockShutdown() { m.archiver.UnblockShutdown() }
 
-// LocalFirstReader returns a reader that prefers this node's repository.
-func (m *Manager) LocalFirstReader(r pgbackrest.Runner) repository.Reader {
-	return m.repos.LocalFirstReader(r)
+// CurrentRepository returns a reader of the repositories that receive WAL. isOn is false while backups are off.
+func (m *Manager) CurrentRepository() (_ repository.Reader, isOn bool) {
+	return m.repos.CurrentRepository()
+}
+
+// ContinuedRepository returns the last former repository together with the WAL of the present one, if there are both.
+func (m *Manager) ContinuedRepository() (_ *repository.Continued, exists bool) {
+	return m.repos.ContinuedRepository()
 }
 
 // FormerRepositories returns the repositories that no longer receive WAL, newest first.

@@ -26,7 +26,7 @@ func (m *Manager) Reconcile(ctx context.Context) error {
 		if err := os.Remove(m.n.Paths.BackupConf()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("remove the backup configuration: %w", err)
 		}
-		return m.repos.RemoveUnusedSideFiles()
+		return nil
 	}
 	if m.archiver.KeepBlocked() {
 		return nil
@@ -36,10 +36,8 @@ func (m *Manager) Reconcile(ctx context.Context) error {
 		return errors.New("WAL accumulates on this disk, because pgBackRest is not installed yet")
 	}
 	m.n.ProblemContext(ctx, api.CodeBackupInstall, nil) // it may have been installed manually
-	if _, err := m.repos.WriteConfig(m.n.Paths.BackupConf(), v, nil); err != nil {
-		return err
-	}
-	return m.repos.RemoveUnusedSideFiles()
+	_, err := m.repos.WriteConfig(m.n.Paths.BackupConf(), v, nil)
+	return err
 }
 
 // installInBackground installs pgBackRest on a node that was unreachable, or had not joined, when backups were enabled.

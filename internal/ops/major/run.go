@@ -86,6 +86,7 @@ func (u *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o pr
 	if err != nil {
 		return o, err
 	}
+	o.losses = append(o.losses, ops.WALConsumerNotes(u.n.World().Settings.Slots)...)
 	suspect, err := u.deps.SuspectCollations(ctx)
 	if err == nil && len(suspect) > 0 {
 		err = cluster.Errorf(cluster.CodeConflict, "a collation change may have corrupted indexes, and the upgrade would hide that: "+

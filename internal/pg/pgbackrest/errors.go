@@ -86,8 +86,11 @@ const (
 	CodeNoPrimary = 56 // the local PostgreSQL is down or a replica
 	CodeLocked    = 50 // another pgBackRest holds the lock
 	CodeStopped   = 63 // terminated
+	// CodeFileMissing also results from a missing configuration file.
+	CodeFileMissing = 55
 
 	codeFormat       = 29
+	codeHTTPRefusal  = 39 // by S3 or Azure
 	codeCrypto       = 95
 	codeNotInstalled = 127 // shell convention
 )

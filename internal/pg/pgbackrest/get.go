@@ -7,16 +7,20 @@ import (
 	"pgha/internal/base/wal"
 )
 
-// AnyRepo makes [Runner.GetFor] try all repositories.
+// AnyRepo makes [Runner.Get] and [Runner.GetFor] try all repositories.
 const AnyRepo = 0
 
 // GetFor is [Runner.Get] for restored data. pgBackRest chooses the archive by a pg_control, and the host may have no other data.
 func (r Runner) GetFor(ctx context.Context, dataDir string, repo int, name, to string) error {
-	args := []string{"--pg1-path=" + dataDir, "--io-timeout=5"}
-	if repo != AnyRepo {
-		args = append(args, repoFlag(repo))
-	}
+	args := append(selectRepo(repo), "--pg1-path="+dataDir, "--io-timeout=5")
 	return r.runLogged(ctx, shortTimeout, nil, "archive-get", append(args, name, to)...)
+}
+
+func selectRepo(repo int) (flags []string) {
+	if repo == AnyRepo {
+		return nil
+	}
+	return []string{repoFlag(repo)}
 }
 
 // hideWALAfter returns the start of a restore_command that reports the end of the WAL after a segment, or "" if that is zero.

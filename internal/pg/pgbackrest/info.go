@@ -26,6 +26,8 @@ type RepoInfo struct {
 	Number int
 	// Problem explains why the repository cannot be read, with a remedy. It is nil for an empty repository.
 	Problem error
+	// Archives are the names of its WAL archives, also of those without a backup, from old to new.
+	Archives []string
 }
 
 // Backup is a completed backup.
@@ -130,6 +132,11 @@ func ParseInfo(data []byte) (Info, error) {
 		repo := RepoInfo{Number: r.Key}
 		if r.Status.Code == statusUnreadable {
 			repo.Problem = newError("info", r.Status.Code, r.Status.Message)
+		}
+		for _, a := range s.Archive {
+			if a.Database.Repo == r.Key {
+				repo.Archives = append(repo.Archives, a.ID)
+			}
 		}
 		info.Repos = append(info.Repos, repo)
 	}

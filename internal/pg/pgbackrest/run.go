@@ -98,7 +98,19 @@ func (r Runner) UpgradeStanza(ctx context.Context) error {
 func (r Runner) Ping(ctx context.Context, repo int) error {
 	// pgBackRest tries four times.
 	_, err := r.output(ctx, pingTimeout, "repo-ls", repoFlag(repo), "--io-timeout=3")
+	if !isHTTPRefusal(err) {
+		return err
+	}
+	// The first request is HEAD, whose refusal has no reason. That of a read has one.
+	if _, withReason := r.Fingerprint(ctx, repo); isHTTPRefusal(withReason) {
+		return withReason
+	}
 	return err
+}
+
+func isHTTPRefusal(err error) bool {
+	failure, ok := errors.AsType[*Error](err)
+	return ok && failure.Code == codeHTTPRefusal
 }
 
 // Check has PostgreSQL archive a WAL file, and waits until it is in each repository.
@@ -118,7 +130,7 @@ func (r Runner) Push(ctx context.Context, file string) error {
 
 // Get copies a WAL segment or history file from a repository to a path.
 func (r Runner) Get(ctx context.Context, repo int, name, to string) error {
-	return r.runLogged(ctx, shortTimeout, nil, "archive-get", repoFlag(repo), name, to)
+	return r.runLogged(ctx, shortTimeout, nil, "archive-get", append(selectRepo(repo), name, to)...)
 }
 
 // Progress receives the completed fraction, from 0 to 1.

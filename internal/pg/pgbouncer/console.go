@@ -154,19 +154,6 @@ func sumPools(rows []map[string]string) (Pools, error) {
 	return p, nil
 }
 
-// CheckTools returns an error while pg_dump or pg_restore has a transaction open. Their settings do not outlive the reset
-// in the mode [Transaction], and they do not notice. A console that does not answer is left to the health check.
-func (c Console) CheckTools(ctx context.Context) error {
-	rows, _ := c.query(ctx, "SHOW SERVERS")
-	for _, row := range rows {
-		if tool := row["application_name"]; tool == "pg_dump" || tool == "pg_restore" {
-			return fmt.Errorf("%s of database %q runs through the pooler, which resets its settings, so the result may be incomplete: "+
-				"run it again through the direct port, see pgha help pooler", tool, row["database"])
-		}
-	}
-	return nil
-}
-
 // Version returns PgBouncer's version, such as 1.18.0.
 func (c Console) Version(ctx context.Context) (string, error) {
 	rows, err := c.query(ctx, "SHOW VERSION")

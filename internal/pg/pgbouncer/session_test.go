@@ -6,9 +6,12 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -142,4 +145,40 @@ func (f *fixture) cancelAtPeer(ctx context.Context, t *testing.T, c *pgx.Conn) (
 	}
 	f.reload(t, "")
 	return key
+}
+
+func TestStopIncompleteDump(t *testing.T) {
+	b := newFixture(t, Transaction)
+	admin := b.superuser(t)
+	_, err := admin.Exec(t.Context(), `CREATE TABLE "Hidden" (id int); CREATE TABLE indexed (id int PRIMARY KEY); CREATE TABLE own (id int);
+		ALTER TABLE "Hidden" ENABLE ROW LEVEL SECURITY; ALTER TABLE indexed ENABLE ROW LEVEL SECURITY;
+		ALTER TABLE own OWNER TO app, ENABLE ROW LEVEL SECURITY; GRANT SELECT ON "Hidden", indexed TO app`)
+	must.Succeed(t, err)
+	for _, tc := range []struct{ copied, stoppedAt string }{
+		{"", ""}, {"public.own", ""}, {`public."Hidden"`, `public."Hidden"`}, {"public.indexed public.own", "public.indexed"},
+	} {
+		c, err := b.dial(t, "app", "secret", "postgres", "application_name=pg_dump")
+		must.Succeed(t, err)
+		_, err = c.Exec(t.Context(), `BEGIN; LOCK "Hidden", indexed, own IN ACCESS SHARE MODE; SELECT pg_get_indexdef('indexed_pkey'::regclass)`)
+		must.Succeed(t, err)
+		for table := range strings.FieldsSeq(tc.copied) {
+			_, err = c.PgConn().CopyTo(t.Context(), io.Discard, "COPY "+table+" (id) TO stdout;")
+			must.Succeed(t, err)
+		}
+		session := ToolSession{Tool: "pg_dump", Database: "postgres"}
+		must.Succeed(t, admin.QueryRow(t.Context(), "SELECT pid FROM pg_locks WHERE relation = 'own'::regclass").Scan(&session.PID))
+		if dumps := b.console.Dumps(t.Context()); !slices.Contains(dumps, session) {
+			t.Errorf("the dumps are %+v, want %+v", dumps, session)
+		}
+		got, err := StopIncompleteDump(t.Context(), admin, session)
+		if want := (DumpVerdict{IsAtRisk: true, StoppedAt: tc.stoppedAt}); err != nil || got != want {
+			t.Errorf("after reading %q: got %+v and %v, want %+v", tc.copied, got, err, want)
+		}
+		b.await(t, "the end of the transaction", func(ctx context.Context) error {
+			if _, err := c.Exec(ctx, "COMMIT"); err != nil && tc.stoppedAt == "" {
+				t.Errorf("after reading %q: %v", tc.copied, err)
+			}
+			return admin.QueryRow(ctx, "SELECT WHERE NOT EXISTS (SELECT FROM pg_locks WHERE relation = 'own'::regclass)").Scan()
+		})
+	}
 }

@@ -30,6 +30,7 @@ func testPooledClients(t *testing.T, c *clustertest.Cluster) {
 
 	c.Scenario(t, "new databases", func(t *testing.T) { testPooledNewDatabases(t, c) })
 	c.Scenario(t, "new defaults of a role", func(t *testing.T) { testPooledRoleDefaults(t, c) })
+	c.Scenario(t, "pg_dump", func(t *testing.T) { testPooledDumps(t, c) })
 	c.Scenario(t, "switchover", func(t *testing.T) {
 		stalled := startStalledClients(t, c, "n1", 30)
 		w, err := c.StartSessionWriter(t.Context(), c.NextID(), "n2")

@@ -126,7 +126,6 @@ func TestRestoreWholeCluster(t *testing.T) {
 	}
 	r.MustRun(t, "n1", "restore", "undo", "--yes")
 	r.MustRun(t, "n2", "restore", "undo", "--yes") // idempotent
-	undoneAt := time.Now()
 	r.AwaitCommit(t, w)
 	r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM invoices", "0")
 	r.checkCommitsPresent(t, w, timeRange{to: before}, timeRange{resumedAt, stoppedAt})
@@ -135,7 +134,9 @@ func TestRestoreWholeCluster(t *testing.T) {
 	sql("DROP TABLE invoices")
 	sql("DROP TABLESPACE fast")
 	r.AwaitStatus(t, "n1", "a full backup of the new history", func(s api.Status) bool {
-		return s.Backups != nil && s.Backups.LastFull != nil && s.Backups.LastFull.Started.After(undoneAt)
+		primary := slices.IndexFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == s.Leader })
+		hasFull := s.Backups != nil && s.Backups.LastFull != nil
+		return hasFull && primary >= 0 && int(s.Backups.LastFull.Timeline) == s.Members[primary].Timeline
 	})
 	r.checkHostLossDuringRestore(t)
 	for _, host := range []string{"n1", "n2"} {

@@ -42,7 +42,7 @@ func TestSFTP(t *testing.T) {
 	}{
 		{"chroot", r.moveIntoChroot}, {"restore", r.restoreInPlace}, {"full server", r.fillServer},
 		{"hung server", r.failOverWhileServerHangs}, {"changed host key", r.changeHostKey}, {"replica cut off", r.cutOffReplica},
-		{"expiry", r.expireBackups}, {"lost hosts", r.loseAllHosts},
+		{"evidence", r.storeEvidence}, {"expiry", r.expireBackups}, {"lost hosts", r.loseAllHosts},
 	} {
 		t.Run(step.name, step.run)
 	}
@@ -153,6 +153,14 @@ func (r sftpRig) cutOffReplica(t *testing.T) {
 	r.AwaitHealthy(t)
 }
 
+func (r sftpRig) storeEvidence(t *testing.T) {
+	rig := &testRig{r.Cluster}
+	rig.damageStep(t, "a suspect backup", rig.restoreAroundSuspect)
+	clustertest.AwaitTrue(t, "the evidence on the server", func() bool {
+		return r.nas.shell(t, `find "$1" -name 'pgha.evidence.*'`, sshDisk+"/jailed") != ""
+	})
+}
+
 func (r sftpRig) expireBackups(t *testing.T) {
 	oldest := r.nas.shell(t, `ls -d "$1"/jailed/*/backup/main/*F | head -n 1`, sshDisk)
 	for _, host := range []string{"n1", "n2", "witness", "copy", "blank"} {
@@ -186,4 +194,11 @@ func (r sftpRig) loseAllHosts(t *testing.T) {
 	clustertest.Must(t, err)
 	r.Fixture.Check(t, safety.WrongRestoredData, "blank")
 	r.MustRun(t, "blank", "backup", "point", "recovered") // the restored cluster trusts the new host key
+
+	// A lost host can learn of its replacement only from the repository.
+	r.nas.undoReinstall(t)
+	for _, host := range []string{"n1", "n2", "witness"} {
+		clustertest.Must(t, r.PowerOn(timeoutCtx(t, waitTimeout), host))
+	}
+	r.AwaitCondition(t, "n1", api.CodeGenerationReplaced)
 }

@@ -3,12 +3,12 @@
 package backups
 
 import (
+	"context"
 	"strings"
 	"testing"
 
 	"pgha/tests/kit/clustertest"
 	"pgha/tests/kit/lab"
-	"pgha/tests/kit/testbed"
 )
 
 // The server's files are in the host's own /run. sshDisk is a file system of its own, and the root of the sessions on chrootPort.
@@ -35,7 +35,7 @@ ForceCommand internal-sftp
 // sshServer is OpenSSH on a host of the lab. It admits Debian's user backup.
 type sshServer struct{ host *lab.Host }
 
-func startSSHServer(t *testing.T, host *lab.Host) sshServer {
+func startSSHServer(t testing.TB, host *lab.Host) sshServer {
 	t.Helper()
 	s := sshServer{host}
 	s.shell(t, `mkdir -p /run/sshd `+sshDisk+` && cd `+sshDir+` && printf %s "$1" >config
@@ -44,26 +44,36 @@ func startSSHServer(t *testing.T, host *lab.Host) sshServer {
 	return s
 }
 
-func (s sshServer) shell(t *testing.T, script string, args ...string) string {
+func (s sshServer) shell(t testing.TB, script string, args ...string) string {
 	t.Helper()
-	out, err := s.host.Run(timeoutCtx(t, waitTimeout), "sh", append([]string{"-ec", script, "sh"}, args...)...)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	defer cancel()
+	out, err := s.host.Run(ctx, "sh", append([]string{"-ec", script, "sh"}, args...)...)
 	clustertest.Must(t, err)
 	return strings.TrimSpace(out)
 }
 
 // reinstall starts the server with new host keys.
-func (s sshServer) reinstall(t *testing.T) {
+func (s sshServer) reinstall(t testing.TB) {
+	t.Helper()
+	s.restartAfter(t, "rm -rf former; [ ! -e etc ] || mv etc former; mkdir -p etc/ssh; ssh-keygen -A -f .")
+}
+
+// undoReinstall starts the server with its former host keys.
+func (s sshServer) undoReinstall(t testing.TB) {
+	t.Helper()
+	s.restartAfter(t, "rm -rf etc; mv former etc")
+}
+
+func (s sshServer) restartAfter(t testing.TB, script string) {
 	t.Helper()
 	s.shell(t, `cd `+sshDir+`; if [ -e pid ]; then kill "$(cat pid)"; while [ -e pid ]; do sleep 0.1; done; fi
-		rm -rf etc; mkdir -p etc/ssh; ssh-keygen -A -f .; /usr/sbin/sshd -f "$PWD/config" -E "$PWD/log"`)
-	clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "sshd", func() error {
-		_, err := s.host.Run(t.Context(), "test", "-e", sshDir+"/pid")
-		return err
-	}))
+		`+script+`
+		/usr/sbin/sshd -f "$PWD/config" -E "$PWD/log"; until [ -e pid ]; do sleep 0.1; done`)
 }
 
 // fingerprint asks OpenSSH about one of the host keys.
-func (s sshServer) fingerprint(t *testing.T, keyType string) string {
+func (s sshServer) fingerprint(t testing.TB, keyType string) string {
 	t.Helper()
 	return strings.Fields(s.shell(t, `ssh-keygen -lf "$1"`, sshDir+"/etc/ssh/ssh_host_"+keyType+"_key.pub"))[1]
 }

@@ -114,7 +114,7 @@ func (e *Enabler) ConnectRepo(ctx context.Context, req ConnectRequest) (out Conn
 	}
 	defer func() { err = errors.Join(err, os.Remove(path)) }()
 	r := e.repos.Runner(path)
-	if err := ping(ctx, r, repo); err != nil {
+	if err := r.Ping(ctx, repo); err != nil {
 		return out, repository.ToRefusal(key.ExplainRejection(err)) // without this quick test, the next steps would take minutes to fail
 	}
 	if req.Create {
@@ -124,25 +124,6 @@ func (e *Enabler) ConnectRepo(ctx context.Context, req ConnectRequest) (out Conn
 	}
 	out.Mark, err = r.Fingerprint(ctx, repo)
 	return out, repository.ToRefusal(err)
-}
-
-// httpFailureCode is pgBackRest's exit status for a request that S3 or Azure has refused.
-const httpFailureCode = 39
-
-// ping tests that a repository answers. Its first request is HEAD, whose refusal has no reason, so a read then asks for that.
-func ping(ctx context.Context, r pgbackrest.Runner, repo int) error {
-	isRefusal := func(err error) bool {
-		failure, ok := errors.AsType[*pgbackrest.Error](err)
-		return ok && failure.Code == httpFailureCode
-	}
-	err := r.Ping(ctx, repo)
-	if !isRefusal(err) {
-		return err
-	}
-	if _, withReason := r.Fingerprint(ctx, repo); isRefusal(withReason) {
-		return withReason
-	}
-	return err
 }
 
 // aptErrorLine extracts the cause of a failure from apt's output.

@@ -35,27 +35,35 @@ func (f FormerRepository) Push(context.Context, string) error {
 func (a *Access) FormerRepositories() (out []FormerRepository) {
 	current, _ := a.settings.Get()
 	for _, l := range current.FormerRepos() {
-		v := settings.Stored{Settings: l.Settings, Secrets: l.Secrets, Disks: l.Disks}
-		disks := localRepos(a.n, l.Disks, settings.MaxRetentionDays, func(name string) bool {
-			return slices.Contains(a.n.DataNodes(), name) && a.NodeState(name).SilentFor < PeerSilenceTimeout
-		})
-		if v.UsesLocalRepos() && len(disks) == 0 {
-			continue // its nodes have left or do not answer
+		if former, ok := a.openFormer(l, a.formerConfigPath(l)); ok {
+			out = append(out, former)
 		}
-		a.renewSASIfDue(context.Background(), v)
-		file := a.formerConfigPath(l)
-		if _, err := a.WriteConfig(file, v, func(c *pgbackrest.Config) {
-			if v.UsesLocalRepos() {
-				c.Repos = disks // includes a disk that is too full to receive WAL
-			}
-		}); err != nil {
-			a.n.Log.Warn("cannot configure a former backup repository", "place", v.DescribeLocation(), "err", err)
-			continue
-		}
-		reader := Reader{Runner: a.Runner(file), localRepo: v.RepoNumber(a.n.Config.Name)}
-		out = append(out, FormerRepository{Reader: reader, location: v.DescribeLocation()})
 	}
 	return out
+}
+
+// openFormer writes the configuration of a former repository and of further ones. ok is false if it cannot be read.
+func (a *Access) openFormer(l settings.Location, file string, further ...pgbackrest.Repo) (_ FormerRepository, ok bool) {
+	v := settings.Stored{Settings: l.Settings, Secrets: l.Secrets, Disks: l.Disks}
+	disks := localRepos(a.n, l.Disks, settings.MaxRetentionDays, func(name string) bool {
+		return slices.Contains(a.n.DataNodes(), name) && a.NodeState(name).SilentFor < PeerSilenceTimeout
+	})
+	if v.UsesLocalRepos() && len(disks) == 0 {
+		return FormerRepository{}, false // its nodes have left or do not answer
+	}
+	a.renewSASIfDue(context.Background(), v)
+	_, err := a.WriteConfig(file, v, func(c *pgbackrest.Config) {
+		if v.UsesLocalRepos() {
+			c.Repos = disks // includes a disk that is too full to receive WAL
+		}
+		c.Repos = append(c.Repos, further...)
+	})
+	if err != nil {
+		a.n.Log.Warn("cannot configure a former backup repository", "place", v.DescribeLocation(), "err", err)
+		return FormerRepository{}, false
+	}
+	reader := Reader{Runner: a.Runner(file), localRepo: v.RepoNumber(a.n.Config.Name)}
+	return FormerRepository{Reader: reader, location: v.DescribeLocation()}, true
 }
 
 // formerConfigPath depends only on the repository, because a running recovery has the path in its restore_command.
@@ -75,5 +83,8 @@ func (a *Access) RemoveForgottenConfigs(v settings.Stored) error {
 			err = errors.Join(err, os.RemoveAll(file))
 		}
 	}
-	return errors.Join(err, os.RemoveAll(a.n.Paths.BackupConf()+ownSuffix))
+	for _, suffix := range []string{ownSuffix, blockedSuffix, continuedSuffix} {
+		err = errors.Join(err, os.RemoveAll(a.n.Paths.BackupConf()+suffix))
+	}
+	return err
 }

@@ -3,6 +3,7 @@ package repository
 import (
 	"context"
 	"errors"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -31,10 +32,23 @@ func (r Reader) Info(ctx context.Context) (pgbackrest.Info, error) {
 	return info, err
 }
 
-// LocalFirstReader returns a Reader that prefers this node's repository.
-func (a *Access) LocalFirstReader(r pgbackrest.Runner) Reader {
+// blockedSuffix ends the name of the configuration file that readers use while archiving is blocked.
+const blockedSuffix = ".blocked"
+
+// CurrentRepository returns a Reader of the repositories that receive WAL. isOn is false while backups are off.
+func (a *Access) CurrentRepository() (_ Reader, isOn bool) {
 	v, _ := a.settings.Get()
-	return Reader{Runner: r, localRepo: v.RepoNumber(a.n.Config.Name)}
+	if !v.On {
+		return Reader{}, false
+	}
+	file := a.n.Paths.BackupConf()
+	if _, err := os.Stat(file); err != nil { // pgha removes it to hasten a shutdown, and just then a restore may be needed
+		file += blockedSuffix
+		if _, err := a.WriteConfig(file, v, nil); err != nil {
+			a.n.Log.Warn("cannot configure the backup repository", "err", err) // the reader's first command fails too
+		}
+	}
+	return Reader{Runner: pgbackrest.Runner{Config: file, Command: a.Command}, localRepo: v.RepoNumber(a.n.Config.Name)}, true
 }
 
 // ReadArchived returns a small file of the WAL archive, such as a timeline's history.

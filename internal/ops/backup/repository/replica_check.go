@@ -36,6 +36,9 @@ func (a *Access) ReplicaCheckJob() schedule.Job {
 			return replicaRecheckInterval
 		},
 		Run: func(ctx context.Context) error {
+			if a.primaryHasBacklog() {
+				return nil // a failure would say nothing about this node, so the last result stays
+			}
 			v, _ := a.settings.Get()
 			err := a.checkUsable(ctx, v)
 			switch {
@@ -61,7 +64,7 @@ func (a *Access) isReplicaOfArchivingPrimary() bool {
 	v, _ := a.settings.Get()
 	w := a.n.World()
 	hasOtherPrimary := w.View.Leader != "" && w.View.Leader != a.n.Config.Name
-	return v.IsOnWithExternalRepo() && !v.Paused && hasOtherPrimary && w.Backups != nil && !w.Backups.Away && !a.primaryHasBacklog()
+	return v.IsOnWithExternalRepo() && !v.Paused && hasOtherPrimary && w.Backups != nil && !w.Backups.Away
 }
 
 // primaryHasBacklog reports whether the primary's own archiving has stood still.

@@ -2,16 +2,23 @@ package repository
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
+	"pgha/internal/base/schedule"
 	"pgha/internal/pg/pgbackrest"
 )
 
-// RemoveUnusedSideFiles deletes the SSH keys and CA certificates that no configuration file names any more.
-func (a *Access) RemoveUnusedSideFiles() error {
+// SideFilesJob deletes the SSH keys and CA certificates that no configuration file names any more.
+func (a *Access) SideFilesJob() schedule.Job {
+	return schedule.Job{Name: "delete unused keys of repositories", Every: time.Minute, Run: a.removeUnusedSideFiles}
+}
+
+func (a *Access) removeUnusedSideFiles(context.Context) error {
 	a.sideFilesMu.Lock()
 	defer a.sideFilesMu.Unlock()
 	sideFiles, err := filepath.Glob(filepath.Join(a.n.Paths.Backup(), pgbackrest.SideFilePrefix+"*"))

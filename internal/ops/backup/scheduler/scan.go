@@ -123,14 +123,11 @@ func (s *Scheduler) scanRepo(ctx context.Context, rs *repoState, v settings.Stor
 	}
 }
 
-// fileMissingCode is pgBackRest's exit status for a file that does not exist.
-const fileMissingCode = 55
-
 // lacksConfiguration reports whether err says nothing about the repository. pgha removes pgBackRest's configuration to hasten a shutdown
 // of PostgreSQL. At any other time a reconcile pass writes the file, or reports why it cannot.
 func (s *Scheduler) lacksConfiguration(err error) bool {
 	failure, ok := errors.AsType[*pgbackrest.Error](err)
-	if !ok || failure.Code != fileMissingCode {
+	if !ok || failure.Code != pgbackrest.CodeFileMissing {
 		return false
 	}
 	_, err = os.Stat(s.n.Paths.BackupConf())

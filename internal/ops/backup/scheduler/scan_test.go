@@ -9,7 +9,8 @@ import (
 )
 
 func TestScanWithoutConfigurationBlamesNoRepository(t *testing.T) {
-	n, s := newNode(&backuptest.Engine{RepoErr: &pgbackrest.Error{Code: fileMissingCode, Message: "unable to open missing file"}}, -1)
+	missing := &pgbackrest.Error{Code: pgbackrest.CodeFileMissing, Message: "unable to open missing file"}
+	n, s := newNode(&backuptest.Engine{RepoErr: missing}, -1)
 	n.Paths.Lib = t.TempDir()
 	var rs repoState
 	s.scanIfDue(t.Context(), &rs, settings.Stored{On: true})

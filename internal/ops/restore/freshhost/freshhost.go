@@ -55,6 +55,9 @@ func (h FreshHost) Restore(ctx context.Context, src Source, report func(format s
 	r := h.FreshHostRecovery(h.prepareDirs, h.Clone, report)
 	src.plan.Recorder = h.newRecorder(report)
 	out, err := r.RestoreDurable(ctx, src.plan)
+	if err != nil && src.ExpiresNext {
+		err = h.explainExpiry(ctx, src, err)
+	}
 	switch cleanupCtx := context.WithoutCancel(ctx); {
 	case err == nil:
 		out.Report(report)

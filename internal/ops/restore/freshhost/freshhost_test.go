@@ -9,6 +9,7 @@ import (
 	"pgha/internal/ops/restore/datadirs"
 	"pgha/internal/ops/restore/engine"
 	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/restoretest"
 )
 
@@ -31,5 +32,17 @@ func TestUnreadableTablespaceIsNotOverwritten(t *testing.T) {
 	h := FreshHost{Workspace: engine.Workspace{Dir: t.TempDir()}}
 	if _, err := h.checkTablespaces([]datadirs.Linked{{Link: datadirs.TablespaceLinkDir + "/1", Path: location}}); err == nil {
 		t.Error("a restore may overwrite an unreadable location")
+	}
+}
+
+func TestDecideExpiresNext(t *testing.T) {
+	all := []pgbackrest.Backup{{Label: "1F", Full: true}, {Label: "1F_2I"}, {Label: "3F", Full: true}, {Label: "3F_4I"}}
+	for i, want := range []bool{true, true, false, false} {
+		if got := decideExpiresNext(all[i], all); got != want {
+			t.Errorf("%s: %v", all[i].Label, got)
+		}
+	}
+	if decideExpiresNext(all[1], all[:2]) {
+		t.Error("the only full backup counts as expiring")
 	}
 }

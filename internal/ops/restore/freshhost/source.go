@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"pgha/internal/model/cluster"
@@ -21,6 +22,8 @@ type Source struct {
 	Size      int64  // of the database, in bytes
 	Major     int    // PostgreSQL version
 	Warning   string // set if the backup is suspect
+	// ExpiresNext is set if a running cluster would delete this backup before any other.
+	ExpiresNext bool
 
 	plan selection.Plan
 	// archive receives the WAL of a cluster that still runs, and last is its newest file.
@@ -57,6 +60,7 @@ func (h FreshHost) FindSource(ctx context.Context, to string) (src Source, err e
 		To: t.String(), Backup: backup.Label, BackupEnd: backup.Stop, Size: backup.Size, Major: selection.MajorOf(backup.Backup),
 		plan: plan, archive: backup.Archive, last: plan.Last, Warning: backup.DamageWarning(t.At),
 	}
+	src.ExpiresNext = decideExpiresNext(backup.Backup, info.Backups)
 	if n := len(info.Backups); n > 0 && info.Backups[n-1].Archive != src.archive { // the cluster has since moved to a later major version
 		src.archive = info.Backups[n-1].Archive
 		stored, err := h.Repository.Archive(ctx, backup.Repo, src.archive)
@@ -74,4 +78,22 @@ func (h FreshHost) FindSource(ctx context.Context, to string) (src Source, err e
 	}
 	src.listedAt = time.Now()
 	return src, nil
+}
+
+// decideExpiresNext reports whether b is or needs the oldest of several full backups. The two newest never expire, but another one can
+// end during a restore.
+func decideExpiresNext(b pgbackrest.Backup, all []pgbackrest.Backup) bool {
+	fulls := slices.DeleteFunc(slices.Clone(all), func(other pgbackrest.Backup) bool { return !other.Full })
+	return len(fulls) > 1 && strings.HasPrefix(b.Label, fulls[0].Label)
+}
+
+// explainExpiry adds the cause to the failure of a restore whose backup is gone.
+func (h FreshHost) explainExpiry(ctx context.Context, src Source, failure error) error {
+	info, err := h.Repository.Info(ctx)
+	isListed := slices.ContainsFunc(info.Backups, func(b pgbackrest.Backup) bool { return b.Label == src.Backup })
+	if err != nil || len(info.Backups) == 0 || isListed {
+		return failure
+	}
+	return cluster.Errorf(cluster.CodeConflict, "the backup %s was deleted during the restore, as happens when it expires: "+
+		"repeat the command with a time from %s on", src.Backup, message.Time(selection.RestorableFrom(info.Backups[0])))
 }

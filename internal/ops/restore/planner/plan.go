@@ -50,10 +50,26 @@ func (p *Planner) Plan(ctx context.Context, t target.Target) (plan selection.Pla
 			err = cmp.Or(err, formerErr)
 		}
 	}
+	if across, ok := p.planAcrossChange(ctx, s, t); ok {
+		return across, nil
+	}
 	if offErr != nil && err != nil {
 		return plan, cluster.Errorf(cluster.CodeConflict, "%v, and the former repository cannot restore %s: %v", offErr, t, err)
 	}
 	return plan, cmp.Or(err, offErr)
+}
+
+// planAcrossChange reaches a target between a change of the repository and the end of the first backup there.
+func (p *Planner) planAcrossChange(ctx context.Context, s selection.Selector, t target.Target) (_ selection.Plan, ok bool) {
+	if p.sources.Continued == nil {
+		return selection.Plan{}, false
+	}
+	continued := p.sources.Continued()
+	if continued == nil {
+		return selection.Plan{}, false
+	}
+	plan, err := s.Plan(ctx, continued, t)
+	return plan, err == nil && !isNewerThanPoint(plan)
 }
 
 // isNewerThanPoint reports whether the plan's best backup ended after the restore point that is its target. The selector keeps such

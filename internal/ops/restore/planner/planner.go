@@ -26,9 +26,11 @@ type Sources struct {
 	// Current returns the client of the repositories that receive WAL, or nil while backups are off.
 	Current func() selection.Repository
 	// Former returns clients of the repositories that no longer receive WAL, newest first. It may be nil.
-	Former   func() []selection.Repository
-	Restores Restores
-	Disk     *worker.Disk
+	Former func() []selection.Repository
+	// Continued returns the last of these together with the WAL of the present one, or nil. It may be nil itself.
+	Continued func() selection.Repository
+	Restores  Restores
+	Disk      *worker.Disk
 }
 
 // Planner plans recoveries on a node of a running cluster.
