@@ -101,14 +101,17 @@ func (r sftpRig) restoreInPlace(t *testing.T) {
 }
 
 func (r sftpRig) fillServer(t *testing.T) {
-	r.nas.shell(t, `mount -o remount,size=$(( $(du -sk "$1" | cut -f 1) + 20000 ))k "$1"; cat /dev/zero >"$1/filler" || true`, sshDisk)
 	r.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
+		r.nas.shell(t, `mount -o remount,size=$(( $(du -sk "$1" | cut -f 1) + 20000 ))k "$1"; cat /dev/zero >"$1/filler" || true`, sshDisk)
+		defer r.nas.shell(t, `rm "$1/filler"; mount -o remount,size=2g "$1"`, sshDisk)
 		r.MustFail(t, "n1", []string{"backup", "on", "--yes", r.nas.jailedURL() + "/other"}, "cannot write", "free space")
-		r.MustFail(t, "n1", []string{"backup", "now", "--full"}, "WAL does not arrive")
+		r.MustFail(t, "n1", []string{"backup", "now", "--full"})
+		r.AwaitStatus(t, "n1", "the cause", func(s api.Status) bool {
+			return strings.Contains(strings.Join(s.ToDo, "\n"), "the SSH server cannot write")
+		})
 		r.AwaitCommit(t, w)
 		r.RequireNoClientErrors(t, w)
 	})
-	r.nas.shell(t, `rm "$1/filler"; mount -o remount,size=2g "$1"`, sshDisk)
 	r.MustRun(t, "n1", "backup", "point", "room")
 }
 
