@@ -246,7 +246,7 @@ func (b *Backups) Conditions(now time.Time) (out Conditions) {
 	if b.DiskLasts > 0 && !b.Paused {
 		c := CodeArchivingFillsDisk.New("unarchived WAL is filling the disk: in "+Age(b.DiskLasts)+
 			" at this rate it will be deleted, and later times cannot be restored until the next full backup",
-			"Make the backup repository reachable, or enlarge the disk: pgha backup shows the cause")
+			"Make the backup repository reachable, or enlarge the disk: pgha logs postgres shows the cause")
 		out = append(out, c.ShownAs(c.Message+". "+c.Remedy))
 	}
 	for _, gap := range b.Gaps {

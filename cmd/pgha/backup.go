@@ -201,6 +201,7 @@ func archiveChanges(current []config.Value) []config.Change {
 
 // runBackupOperation runs op and then prints the backup status.
 func runBackupOperation[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
+	began := time.Now()
 	result, raw, err := perform(c, newProgress(), op, req)
 	if err != nil {
 		return err
@@ -214,6 +215,9 @@ func runBackupOperation[In, Out any](c *cli.Context, op api.Op[In, Out], req In)
 		b, err := backupStatus(c)
 		if err != nil {
 			return fmt.Errorf("%s is done, but the status cannot be read: %w", commandName(c), err)
+		}
+		if b.Looked.Before(began) {
+			b.Problem = "" // the operation has succeeded since
 		}
 		if reflectsResult(b, backupResult) || time.Now().After(deadline) {
 			fmt.Fprintln(os.Stderr)

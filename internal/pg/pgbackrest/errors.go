@@ -115,9 +115,18 @@ var errorRules = []errorRule{
 	{0, re(`configured fingerprint \(repo-sftp-host-fingerprint\)`), "the SSH server's host key has changed, so nothing is sent to it: " +
 		"to compare and accept the new key, run pgha backup on with this URL"},
 	{0, re(`public key authentication failed`), msgSSHKeyRejected},
-	{0, re(`init libssh2_sftp session`), "the SSH server admits the key, but starts no SFTP: enable that for this user"},
-	{0, re(`unable to [^\n]*sftp error \[3\]`), "the SSH server denies access ({line}): create the directory for that user; " +
-		"in a chroot, name its path from there"},
+	{0, re(`Failed getting banner`), msgSSHRefusesConnections},
+	{0, re(`Unable to exchange encryption keys`), "the SSH server offers no algorithm that pgBackRest knows: " +
+		"add curve25519-sha256 to its KexAlgorithms, and aes256-ctr to its Ciphers"},
+	{0, re(`init (of )?libssh2_sftp session`), "the SSH server admits the key, but starts no SFTP: check that SFTP is enabled for this " +
+		"user, that the user's password has not expired, and that no login script prints text"},
+	{0, re(`unable to (sync|move|remove) [^\n]*sftp error \[3\]`), "the SSH server denies a request that backups need ({line}): " +
+		"let that user sync, rename and remove files"},
+	{0, re(`unable to [^\n]*sftp error \[3\]`), "the SSH server denies access ({line}): create the directory for that user, and let it " +
+		"write there; in a chroot, name its path from there"},
+	// These are libssh2's failures to send, to stay connected and to receive.
+	{0, re(`libssh2 error \[-(7|13|43)\]`), "the connection to the SSH server was lost: check that server and the network, " +
+		"and repeat the command"},
 	// OpenSSH has one code for a full disk, an exceeded quota and an I/O error.
 	{0, re(`unable to (write|sync|close|open|create) [^\n]*sftp error \[(4|14|15)\]`),
 		"the SSH server cannot write ({line}): check its free space and the user's quota first"},

@@ -21,6 +21,8 @@ const (
 
 	msgNoSFTP = "this pgBackRest cannot use an SSH server, which needs " + firstSFTPRelease + " or later, as in Debian 13 or PGDG. " +
 		"Upgrade it on all data nodes, or use a mounted directory (file:///DIRECTORY), Azure or S3: pgha help backups"
+	msgSSHRefusesConnections = "the SSH server closes each connection at once. After several failed logins, OpenSSH does that for up " +
+		"to ten minutes: correct what its log names, and wait"
 )
 
 var (

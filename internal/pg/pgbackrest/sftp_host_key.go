@@ -6,10 +6,12 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"golang.org/x/crypto/ssh"
@@ -63,11 +65,26 @@ func (s Store) ReadHostKey(ctx context.Context) (key HostKey, err error) {
 		key = HostKey{Fingerprint: ssh.FingerprintSHA256(presented), Type: kind}
 		return errors.New("the host key is all that was wanted")
 	}
-	_, _, _, err = ssh.NewClientConn(conn, address, &ssh.ClientConfig{HostKeyAlgorithms: hostKeyOrder, HostKeyCallback: record})
-	if key.Fingerprint == "" {
-		return key, fmt.Errorf("%s does not answer as an SSH server (%w): check the repository's address and port", address, err)
+	_, _, _, err = ssh.NewClientConn(conn, address, &ssh.ClientConfig{
+		Config: everyAlgorithm(), HostKeyAlgorithms: hostKeyOrder, HostKeyCallback: record,
+	})
+	switch {
+	case key.Fingerprint != "":
+		return key, nil
+	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
+		return key, fmt.Errorf("%s does not answer as an SSH server. If the address and port are right, %s", address, msgSSHRefusesConnections)
 	}
-	return key, nil
+	return key, fmt.Errorf("%s does not answer as an SSH server (%w): check the repository's address and port", address, err)
+}
+
+// everyAlgorithm refuses no server that pgBackRest could use. Weak algorithms do no harm here, because nothing is sent.
+func everyAlgorithm() ssh.Config {
+	strong, weak := ssh.SupportedAlgorithms(), ssh.InsecureAlgorithms()
+	return ssh.Config{
+		KeyExchanges: slices.Concat(strong.KeyExchanges, weak.KeyExchanges),
+		Ciphers:      slices.Concat(strong.Ciphers, weak.Ciphers),
+		MACs:         slices.Concat(strong.MACs, weak.MACs),
+	}
 }
 
 // DecideHostKey returns an error unless the key that a server has presented may be trusted. known is the fingerprint that the server

@@ -115,8 +115,26 @@ func TestReadHostKeyOfOtherServer(t *testing.T) {
 		}
 	}()
 	_, err = Store{Kind: SFTP, Endpoint: l.Addr().String()}.ReadHostKey(t.Context())
-	if err == nil || !strings.Contains(err.Error(), "does not answer as an SSH server") {
+	if err == nil || !strings.Contains(err.Error(), "failed logins") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// The errors are those of pgBackRest 2.55 with OpenSSH 10.0.
+func TestErrorsOfSSHServers(t *testing.T) {
+	const denied = ": libssh2 error [-31]: sftp error [3] permission denied"
+	for output, want := range map[string]string{
+		"libssh2 handshake failed [-13]: Failed getting banner":             "failed logins",
+		"libssh2 handshake failed [-5]: Unable to exchange encryption keys": "KexAlgorithms",
+		"timeout during init of libssh2_sftp session":                       "password has not expired",
+		"unable to init libssh2_sftp session":                               "login script",
+		"unable to sync file '/a/b'" + denied:                               "sync, rename and remove",
+		"unable to create path '/a'" + denied:                               "create the directory",
+		"unable to open file '/a/bundle/2' for write: libssh2 error [-43]":  "connection to the SSH server was lost",
+	} {
+		if got := newError("backup", 101, "ERROR: [101]: "+output).Message; !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q", output, got, want)
+		}
 	}
 }
 

@@ -69,7 +69,7 @@ func ParseStore(text string) (Store, error) {
 	u, err := url.Parse(text)
 	if err != nil {
 		// The error of net/url repeats the text, which may hold a key.
-		return Store{}, errors.New("the repository URL is invalid: use " + StoreForms)
+		return Store{}, errors.New("the repository URL is invalid: write a % as %25, and use " + StoreForms)
 	}
 	s := Store{Kind: Kind(u.Scheme), Path: u.Path}
 	if (u.User != nil || u.Fragment != "") && (s.Kind.IsObjectStorage() || s.Kind == Directory) {

@@ -129,7 +129,9 @@ func (r sftpRig) failOverWhileServerHangs(t *testing.T) {
 	r.MustRun(t, replica, "backup", "point", "thawed")
 }
 
+// changeHostKey also restricts the key exchange to one that pgBackRest knows, and that Go's client does not offer by default.
 func (r sftpRig) changeHostKey(t *testing.T) {
+	r.nas.shell(t, `sed -i '1i KexAlgorithms diffie-hellman-group-exchange-sha256' `+sshDir+"/config")
 	r.nas.reinstall(t)
 	fingerprint := r.nas.fingerprint(t, "ecdsa")
 	r.MustFail(t, "n1", []string{"backup", "list"}, "host key has changed", "pgha backup on")
