@@ -194,7 +194,7 @@ var errorRules = []errorRule{
 	{40, nil, "the directory is not empty: choose another one"},
 	{CodeStopped, nil, "pgBackRest was interrupted: repeat the command"},
 	{68, nil, "PostgreSQL does not archive its WAL: see archive_mode and archive_command in pgha config"},
-	{82, nil, "WAL does not arrive in the repository: see pgha status and PostgreSQL's log for the cause"},
+	{82, nil, "WAL does not arrive in the repository, as happens when that is full. The primary's log has the cause: pgha logs postgres"},
 }
 
 // msgSharedDirectory follows advice to change a repository's owner, which would lock out the hosts that can use it now.

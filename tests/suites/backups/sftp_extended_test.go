@@ -106,8 +106,8 @@ func (r sftpRig) fillServer(t *testing.T) {
 		defer r.nas.shell(t, `rm "$1/filler"; mount -o remount,size=2g "$1"`, sshDisk)
 		r.MustFail(t, "n1", []string{"backup", "on", "--yes", r.nas.jailedURL() + "/other"}, "cannot write", "free space")
 		r.MustFail(t, "n1", []string{"backup", "now", "--full"})
-		r.AwaitStatus(t, "n1", "the cause", func(s api.Status) bool {
-			return strings.Contains(strings.Join(s.ToDo, "\n"), "the SSH server cannot write")
+		clustertest.AwaitTrue(t, "the cause in the log", func() bool {
+			return strings.Contains(r.MustRun(t, "n1", "logs", "postgres")+r.MustRun(t, "n2", "logs", "postgres"), "sftp error [4]")
 		})
 		r.AwaitCommit(t, w)
 		r.RequireNoClientErrors(t, w)
