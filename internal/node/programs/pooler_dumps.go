@@ -21,45 +21,51 @@ func (m *Manager) IncompleteDumpsJob() schedule.Job {
 	return schedule.Job{
 		Name: "end dumps that omit rows", Every: time.Second, Long: true,
 		While: func() bool { return m.pooler.process.Load() != nil && isTransactionPooling(m.n.World().Settings) },
-		Run: func(ctx context.Context) error {
-			for _, dump := range m.listDumps(ctx) {
-				if err := m.watchDump(ctx, dump); err != nil {
-					return err
-				}
+		Run:   m.watchDumps,
+	}
+}
+
+// watchDumps returns once no dump runs that may omit rows.
+func (m *Manager) watchDumps(ctx context.Context) error {
+	sessions := map[string]*pgx.Conn{} // by database
+	defer func() {
+		for _, conn := range sessions {
+			_ = conn.Close(context.WithoutCancel(ctx))
+		}
+	}()
+	return poll.Until(ctx, dumpWatchInterval, 0, func() (bool, error) {
+		ctx, cancel := context.WithTimeout(ctx, time.Minute)
+		defer cancel()
+		isAnyAtRisk := false
+		for _, dump := range m.PoolerConsole().Dumps(ctx) {
+			isAtRisk, err := m.checkDump(ctx, sessions, dump)
+			if err != nil {
+				return false, err
 			}
-			return nil
-		},
-	}
+			isAnyAtRisk = isAnyAtRisk || isAtRisk
+		}
+		return !isAnyAtRisk, nil
+	})
 }
 
-func (m *Manager) listDumps(ctx context.Context) []pgbouncer.ToolSession {
-	ctx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
-	defer cancel()
-	return m.PoolerConsole().Dumps(ctx)
-}
-
-// watchDump returns once the dump has ended, or cannot omit rows.
-func (m *Manager) watchDump(ctx context.Context, dump pgbouncer.ToolSession) error {
-	primary, err := m.n.Member(m.n.World().View.Leader)
-	if err != nil {
-		return err
+// checkDump adds a session in the dump's database to sessions, unless there is one.
+func (m *Manager) checkDump(ctx context.Context, sessions map[string]*pgx.Conn, dump pgbouncer.ToolSession) (isAtRisk bool, _ error) {
+	if sessions[dump.Database] == nil {
+		primary, err := m.n.Member(m.n.World().View.Leader)
+		if err != nil {
+			return false, err
+		}
+		conn, err := m.n.ConnectPostgres(ctx, primary, dump.Database)
+		if err != nil {
+			return false, err
+		}
+		sessions[dump.Database] = conn
 	}
-	conn, err := m.n.ConnectPostgres(ctx, primary, dump.Database)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	return poll.Until(ctx, dumpWatchInterval, 0, func() (bool, error) { return m.checkDump(ctx, conn, dump) })
-}
-
-func (m *Manager) checkDump(ctx context.Context, conn *pgx.Conn, dump pgbouncer.ToolSession) (isOver bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	verdict, err := pgbouncer.StopIncompleteDump(ctx, conn, dump)
+	verdict, err := pgbouncer.StopIncompleteDump(ctx, sessions[dump.Database], dump)
 	if verdict.StoppedAt != "" {
 		m.n.Event(api.EventFault, m.n.Config.Name, api.ActorPgha, "a pg_dump of database %q was ended, because through the pooler it "+
 			"omits the rows of %s that row-level security hides. Dump through the direct port, as the table's owner: pgha help pooler",
 			dump.Database, verdict.StoppedAt)
 	}
-	return verdict.StoppedAt != "" || !verdict.IsAtRisk, err
+	return verdict.IsAtRisk && verdict.StoppedAt == "", err
 }

@@ -19,11 +19,11 @@ func testPooledDumps(t *testing.T, c *clustertest.Cluster) {
 		"-d", testbed.AppDatabase)
 	defer func() { c.Query(t, "n1", "DROP TABLE tenants", "-d", testbed.AppDatabase) }()
 	dump := func(flags, readAfter string) (string, error) {
-		script := fmt.Sprintf(`set -o pipefail; PGPASSWORD=%s pg_dump -h %s -U %s -t tenants -t wide %s %s | { %s; wc -l; }`,
+		script := fmt.Sprintf(`set -o pipefail; PGPASSWORD=%s pg_dump -h %s -U %s -t tenants -t wide %s %s | (set +o pipefail; %s; wc -l)`,
 			testbed.AppPassword, c.Addr("n2"), testbed.AppUser, flags, testbed.AppDatabase, readAfter)
 		return c.Host("n2").Run(clustertest.Within(t, clustertest.Timeout), "bash", "-c", script)
 	}
-	// Status has the report only after the check of dumps has had its turn too.
+	// Status has the report within a few seconds, and the check of dumps runs every second.
 	isReported := "until " + bin + " status --json | grep -q 'runs through the pooler'; do sleep 1; done"
 	if _, err := dump("--exclude-table-data=tenants", isReported); err != nil {
 		t.Errorf("a dump that omits no row of its tables: %v", err)

@@ -54,7 +54,7 @@ func (p *Planner) Plan(ctx context.Context, t target.Target) (plan selection.Pla
 		return across, nil
 	}
 	if offErr != nil && err != nil {
-		return plan, cluster.Errorf(cluster.CodeConflict, "%v, and the former repository cannot restore %s: %v", offErr, t, err)
+		return plan, cluster.Errorf(cluster.CodeConflict, "backups are off, and the former repository cannot restore %s: %v", t, err)
 	}
 	return plan, cmp.Or(err, offErr)
 }

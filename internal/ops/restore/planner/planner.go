@@ -53,7 +53,7 @@ func (p *Planner) Repository() (selection.Repository, error) {
 	if e := p.sources.Current(); e != nil {
 		return e, nil
 	}
-	return nil, cluster.Errorf(cluster.CodeConflict, "backups are off on %s", p.n.Config.Name)
+	return nil, cluster.Errorf(cluster.CodeConflict, "backups are off on %s: turn them on with pgha backup on", p.n.Config.Name)
 }
 
 // FormerRepositories returns clients of the repositories that no longer receive WAL, newest first.
