@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -81,8 +82,9 @@ func backupStatus(c *cli.Context) (*api.Backups, error) {
 }
 
 func printBackups(w io.Writer, b *api.Backups, now time.Time) {
+	out := screenOf(w)
 	if !b.On {
-		fmt.Fprintln(w, "Backups  "+b.OffText())
+		out.printLines(out.labeled("Backups  ", b.OffText()))
 		if len(b.Disks) > 0 {
 			fmt.Fprintf(w, "Earlier backups are on %s.\n", b.Place())
 		} else if b.Store != "" {
@@ -91,7 +93,7 @@ func printBackups(w io.Writer, b *api.Backups, now time.Time) {
 		return
 	}
 	for i, line := range b.Lines(now) {
-		fmt.Fprintf(w, "%-8s %s\n", []string{"Backups", ""}[min(i, 1)], line)
+		out.printLines(out.labeled(fmt.Sprintf("%-9s", []string{"Backups", ""}[min(i, 1)]), line))
 	}
 	if b.Waiting > 0 {
 		fmt.Fprintf(w, "         %d WAL files are waiting to be archived, the oldest for %s\n", b.Waiting, api.Age(now.Sub(b.WaitingSince)))
@@ -199,7 +201,7 @@ func archiveChanges(current []config.Value) []config.Change {
 	return out
 }
 
-// runBackupOperation runs op and then prints the backup status.
+// runBackupOperation runs op and then prints its result.
 func runBackupOperation[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
 	began := time.Now()
 	result, raw, err := perform(c, newProgress(), op, req)
@@ -220,10 +222,26 @@ func runBackupOperation[In, Out any](c *cli.Context, op api.Op[In, Out], req In)
 			b.Problem = "" // the operation has succeeded since
 		}
 		if reflectsResult(b, backupResult) || time.Now().After(deadline) {
-			fmt.Fprintln(os.Stderr)
-			printBackups(c.App.Writer, b, time.Now())
+			printBackupResult(c.App.Writer, b, time.Now(), isVerbose(c))
 			return nil
 		}
+	}
+}
+
+// printBackupResult ends a command that has taken a backup, or turned backups off.
+func printBackupResult(w io.Writer, b *api.Backups, now time.Time, verbose bool) {
+	if verbose || !b.On || b.LastFull == nil {
+		printBackups(w, b, now)
+		return
+	}
+	place := "in " + b.Store
+	if len(b.Disks) > 0 {
+		place = "on " + b.Place()
+	}
+	say(w, "Backups are %s, and restore any time from %s on.", api.Printable(place), api.TargetTime(b.From))
+	printToDo(w, slices.Concat(b.ToDo(now), b.KeyConditions().Lines()))
+	if b.Problem != "" {
+		printToDo(w, []string{b.Problem})
 	}
 }
 
@@ -350,15 +368,15 @@ func backupKeyCommand() *cli.Command {
 				return outputJSON(c, k)
 			}
 			fmt.Fprintln(c.App.Writer, k.Key)
-			fmt.Fprintln(os.Stderr, "\n"+
+			say(os.Stderr, "%s", "\n"+
 				"Keep this key in a password manager, not on the cluster's hosts: anyone who has it can read all backups.\n"+
 				"If all hosts are lost, run on a new host: pgha init --restore-file FILE")
 			if k.Store == "" {
-				fmt.Fprintln(os.Stderr, "The backups are only on the data nodes' disks, so that command also needs --store file://DIR, "+
+				say(os.Stderr, "The backups are only on the data nodes' disks, so that command also needs --store file://DIR, "+
 					"with a copy of one node's\n/var/lib/pgha/backup/repo. For an off-site repository: pgha backup on STORE")
 			}
 			if k.Problem != "" {
-				fmt.Fprintln(os.Stderr, "Warning: a restore with this key would currently be incomplete: "+k.Problem)
+				say(os.Stderr, "Warning: a restore with this key would currently be incomplete: %s", k.Problem)
 			}
 			return nil
 		}),

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -33,7 +34,9 @@ func hostKeyToConfirm(c *cli.Context, store pgbackrest.Store) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	fmt.Fprintf(os.Stderr, "The host key of %s is %s; %s\n", store.Endpoint, key.Fingerprint, key.HowToCompare())
+	text := fmt.Sprintf("The host key of %s is %s; %s", store.Endpoint, key.Fingerprint, key.HowToCompare())
+	_, command, _ := strings.Cut(key.HowToCompare(), ": ")
+	fmt.Fprintln(os.Stderr, screenOf(os.Stderr).layOut(text, command))
 	return key.Fingerprint, nil
 }
 

@@ -36,7 +36,7 @@ func certCommand() *cli.Command {
 					return err
 				}
 				if note != "" {
-					fmt.Fprintln(os.Stderr, note)
+					say(os.Stderr, "%s", note)
 				}
 				_, err = c.App.Writer.Write(pem)
 				return err

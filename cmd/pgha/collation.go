@@ -96,7 +96,7 @@ func printCollations(w io.Writer, list api.Collations) error {
 		}
 	}
 	for _, line := range list.ToDo {
-		fmt.Fprintln(w, "-> "+api.Printable(line))
+		say(w, "-> %s", api.Printable(line))
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func outputResult(c *cli.Context, v any, format string, args ...any) error {
 	if c.Bool("json") {
 		return outputJSON(c, v)
 	}
-	fmt.Fprintf(c.App.Writer, format, args...)
+	fmt.Fprint(c.App.Writer, screenOf(c.App.Writer).layOut(fmt.Sprintf(format, args...)))
 	return nil
 }
 

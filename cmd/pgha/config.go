@@ -205,7 +205,7 @@ func printPlanWithImpact(w io.Writer, p api.SettingsPlan, restart bool) {
 		return
 	}
 	for _, warning := range impactWarnings(p, restart) {
-		fmt.Fprintln(w, warning)
+		say(w, "%s", warning)
 	}
 }
 
@@ -311,32 +311,31 @@ func printSettingsPlan(w io.Writer, p api.SettingsPlan) {
 		fmt.Fprintln(w, "  "+d.String())
 	}
 	for _, text := range p.Warnings {
-		fmt.Fprintln(w, "  note: "+text)
+		say(w, "  note: %s", text)
 	}
 	if len(p.On) > 0 {
-		fmt.Fprintf(w, "  %s needs a restart of PostgreSQL on %s\n", strings.Join(p.Restart, ", "), strings.Join(p.On, ", "))
+		say(w, "  %s needs a restart of PostgreSQL on %s", strings.Join(p.Restart, ", "), strings.Join(p.On, ", "))
 	}
 }
 
 // printSettingsResult prints the outcome of a change and the remaining steps.
 func printSettingsResult(w io.Writer, r api.SettingsResult) {
-	fmt.Fprintln(w)
 	if r.Change == 0 {
-		fmt.Fprintln(w, "The settings already have these values: nothing was changed.")
+		say(w, "The settings already have these values: nothing was changed.")
 		return
 	}
-	fmt.Fprintf(w, "Change %d, applied on %s:\n", r.Change, strings.Join(r.Taken, " and "))
+	say(w, "Change %d, applied on %s:", r.Change, strings.Join(r.Taken, " and "))
 	for _, d := range r.Diff {
 		fmt.Fprintln(w, "  "+d.String())
 	}
 	if len(r.Silent) > 0 {
-		fmt.Fprintf(w, "%s did not answer and will apply the change when reachable.\n", strings.Join(r.Silent, " and "))
+		say(w, "%s did not answer and will apply the change when reachable.", strings.Join(r.Silent, " and "))
 	}
 	if len(r.Pending) > 0 {
-		fmt.Fprintf(w, "%s takes effect when PostgreSQL has been restarted on %s: pgha restart --rolling --pending\n",
+		say(w, "%s takes effect when PostgreSQL has been restarted on %s: pgha restart --rolling --pending",
 			strings.Join(r.Restart, ", "), strings.Join(r.Pending, " and "))
 	}
-	fmt.Fprintf(w, "To undo: pgha config rollback %d\n", r.Change)
+	say(w, "To undo: pgha config rollback %d", r.Change)
 }
 
 func rollbackConfig(c *cli.Context) error {

@@ -90,7 +90,7 @@ func editUntilValid(c *cli.Context, local *api.Local, path, text string, req *ap
 		if err == nil {
 			return p, nil
 		}
-		fmt.Fprintln(os.Stderr, "pgha: "+err.Error())
+		say(os.Stderr, "pgha: %v", err)
 		lastErr = err
 		text = editErrorPrefix + strings.ReplaceAll(err.Error(), "\n", " ") + "\n" + edited
 	}

@@ -14,6 +14,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/remedy"
 	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
 	"pgha/internal/pg/drivers"
 	"pgha/internal/pg/pgbouncer"
@@ -208,13 +209,37 @@ func printOverview(w io.Writer, t drivers.Target) error {
 	if err := printClient(w, libpq, t); err != nil {
 		return err
 	}
-	fmt.Fprintf(w, "\nOther clients need other settings: pgha db url --client NAME --user %s %s\nNAME is one of: %s\n",
+	if err := printPsqlCommand(w, t, ""); err != nil {
+		return err
+	}
+	say(w, "\nOther clients need other settings: pgha db url --client NAME --user %s %s\nNAME is one of: %s",
 		remedy.Quote(t.User), remedy.Quote(t.Database), strings.Join(drivers.Names()[1:], ", "))
-	fmt.Fprintln(w, "For a packaged application, choose installer: it prints the host, the port and the other fields separately.")
+	say(w, "For a packaged application, choose installer: it prints the host, the port and the other fields separately.")
 	if t.Route == drivers.HostList {
-		fmt.Fprintln(w, "\nWith one address that follows the primary, applications recover sooner: pgha help floating-ip, pgha help load-balancer")
+		say(w, "\nWith one address that follows the primary, applications recover sooner: pgha help floating-ip, pgha help load-balancer")
 	}
 	return nil
+}
+
+// printPsqlCommand prints a command that works on this host. Without a password, psql asks for one.
+func printPsqlCommand(w io.Writer, t drivers.Target, password string) error {
+	url, err := t.URLWithCA(config.CAPath(config.DefaultPaths()))
+	if err != nil {
+		return err
+	}
+	command := "psql " + remedy.Quote(url)
+	if password != "" {
+		command = "PGPASSWORD=" + remedy.Quote(password) + " " + command
+	}
+	say(w, "\nTo try it on this host:\n\n%s%s", verbatimIndent, command)
+	return nil
+}
+
+func warnOfSingleNode(w io.Writer, t drivers.Target) {
+	if t.Route == drivers.HostList && len(t.Addresses) == 1 {
+		say(w, "Warning: the cluster has only one data node, so an application with this configuration cannot fail over. "+
+			"Print it again after the second data node has joined.")
+	}
 }
 
 // printClient prints a client's configuration and its notes.
@@ -228,12 +253,10 @@ func printClient(w io.Writer, client drivers.Client, t drivers.Target) error {
 		text = "    " + text
 	}
 	fmt.Fprintf(w, "\nFor %s:\n\n%s\n", client.Title, text)
-	if t.Route == drivers.HostList && len(t.Addresses) == 1 && !out.NeedsOneAddress {
-		fmt.Fprintln(w, "\nWarning: the cluster has only one data node, so an application with this configuration cannot fail over. "+
-			"Print it again after the second data node has joined.")
+	fmt.Fprintln(w)
+	if !out.NeedsOneAddress {
+		warnOfSingleNode(w, t)
 	}
-	if _, err := fmt.Fprintf(w, "\n%s\n", strings.Join(out.Notes, "\n\n")); err != nil {
-		return fmt.Errorf("print: %w", err)
-	}
+	say(w, "%s", strings.Join(out.Notes, "\n\n"))
 	return nil
 }

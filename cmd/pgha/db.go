@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -21,40 +20,7 @@ func dbCommand() *cli.Command {
 	return &cli.Command{
 		Name: "db", Usage: "create, list and drop databases, and print connection strings",
 		Subcommands: []*cli.Command{
-			{
-				Name: "create", ArgsUsage: "NAME",
-				Usage: "create a database that only its owner and its users can connect to",
-				UsageText: "pgha user create app\n" +
-					"pgha db create --owner app shop",
-				Flags: []cli.Flag{
-					&cli.StringFlag{Name: "owner", Usage: "the `USER` that owns the database (see pgha user create)",
-						DefaultText: "the superuser"},
-					&cli.StringFlag{Name: "locale", Usage: "set LC_COLLATE and LC_CTYPE to `LOCALE`, such as C or en_US.UTF-8",
-						DefaultText: "the cluster's"},
-					ifMissingFlag, timeoutFlag, jsonFlag, dryRunFlag,
-				},
-				Action: withArg(checkedNameArg(sqladmin.CheckNewDatabase), func(c *cli.Context, name string) error {
-					if exists, err := skipIfExists(c, "database", name); err != nil || exists {
-						return err
-					}
-					req := api.DatabaseRequest{Name: name, Owner: c.String("owner"), Locale: c.String("locale")}
-					_, raw, err := perform(c, newProgress(), api.OpDatabaseCreate, req)
-					switch {
-					case err != nil:
-						return err
-					case c.Bool("json"):
-						return outputJSON(c, raw)
-					case req.Owner == "":
-						return nil
-					}
-					target, err := fetchTarget(c.Context, login{user: req.Owner, database: req.Name})
-					if err != nil { // the database was created regardless
-						fmt.Fprintln(os.Stderr, "pgha:", err)
-						return nil
-					}
-					return printOverview(c.App.Writer, target)
-				}),
-			},
+			dbCreateCommand(),
 			{
 				Name: "url", ArgsUsage: "NAME", Usage: "print the connection settings for a database",
 				Action: withArg(nameArg, showConnStrings),
@@ -85,9 +51,9 @@ func dbCommand() *cli.Command {
 func dropDatabase(c *cli.Context, name string) error {
 	return confirmAndPrint(c, api.OpDatabaseDrop, api.DatabaseRequest{Name: name}, func(w io.Writer, d api.DatabaseDrop) {
 		if len(d.Undo) > 0 {
-			fmt.Fprintf(w, "\nTo bring it back while the backups reach that far, run as root on a data node:\n\n    %s\n",
+			say(w, "\nTo bring it back while the backups reach that far, run as root on a data node:\n\n    %s",
 				strings.Join(d.Undo, "\n    "))
-			fmt.Fprintln(w, "\nThe restore runs functions of the database's users as the superuser: use it only if you trust them.")
+			say(w, "\nThe restore runs functions of the database's users as the superuser: use it only if you trust them.")
 		}
 	})
 }

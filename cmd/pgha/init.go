@@ -3,7 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
-	"strings"
+	"io"
 
 	"github.com/urfave/cli/v2"
 
@@ -112,37 +112,50 @@ func printInit(c *cli.Context, r setup.Result) error {
 	if c.Bool("json") {
 		return outputJSON(c, r)
 	}
-	fmt.Fprintf(c.App.Writer, `
-Cluster %q is running: node %s accepts writes on %s, over TLS only.
-
-On the second VM:        %s
-
-On a small third VM:     %s
-
-Each token works once, until %s. The CA for clients (sslrootcert) is %s.
-`, r.Cluster, r.Node, strings.Join(r.ReadWrite, ", "), r.JoinCommand, r.WitnessCommand, r.Expires.Local().Format("2006-01-02 15:04"), r.CA)
 	state, _ := config.LoadState(config.DefaultPaths()) // the next command reports a damaged state
+	printFirstNode(c.App.Writer, r)
 	if state.Restored {
-		fmt.Fprintln(c.App.Writer, "Databases, users and passwords are restored. Connect clients to the address above.")
-	} else {
-		fmt.Fprintln(c.App.Writer, "After the second VM has joined, create a user and a database: pgha user create app, "+
-			"pgha db create --owner app app")
+		printRestoredHints(c, r, state)
 	}
-	if !hasOneAddress(r.Status, state, c.IsSet("san")) {
-		fmt.Fprintln(c.App.Writer, "Give applications one address, with which every driver follows a failover: pgha config set floating=IP\n"+
-			"In a cloud, use a load balancer instead: pgha help load-balancer")
+	if isVerbose(c) {
+		printNewClusterHints(c, r, state)
 	}
-	isSameCluster := state.Restored && state.Adopted == "" // a copy made with --as adopts the restored data as a new cluster
-	switch {
-	case isSameCluster && c.IsSet("store-time"):
-		fmt.Fprintln(c.App.Writer, "A full backup to a new repository starts automatically. Save its recovery key: pgha backup key")
-	case isSameCluster:
-		fmt.Fprintln(c.App.Writer, "A full backup to the same repository starts automatically: pgha backup")
-	case state.Backups:
-		fmt.Fprintln(c.App.Writer, "Backups to both nodes' disks start automatically when the second VM has joined: pgha backup")
-	}
-	fmt.Fprintln(c.App.Writer, "Instead of sudo -u postgres psql, systemctl status postgresql and patronictl list, use: pgha psql, pgha status")
 	return nil
+}
+
+// printFirstNode says how far the set-up is, and names the commands for the next hosts.
+func printFirstNode(w io.Writer, r setup.Result) {
+	say(w, "\n%s accepts writes: 1 of %d hosts is set up, so there is no failover yet.", r.Node, completeCluster)
+	say(w, "\nOn the second host, run:\n\n%s%s", verbatimIndent, r.JoinCommand)
+	say(w, "\nOn a small third host, which only votes, run:\n\n%s%s", verbatimIndent, r.WitnessCommand)
+	say(w, "\nEach command works once, until %s.", r.Expires.Local().Format("2006-01-02 15:04"))
+}
+
+func printRestoredHints(c *cli.Context, r setup.Result, state config.State) {
+	w := c.App.Writer
+	say(w, "Databases, users and passwords are restored. Connect clients to %s.", api.OrList(r.ReadWrite))
+	switch {
+	case state.Adopted != "": // a copy made with --as adopts the restored data as a new cluster
+		say(w, "The copy's CA for clients (sslrootcert) is %s.", r.CA)
+	case c.IsSet("store-time"):
+		say(w, "A full backup to a new repository starts automatically. Save its recovery key: pgha backup key")
+	default:
+		say(w, "A full backup to the same repository starts automatically: pgha backup")
+	}
+}
+
+// printNewClusterHints prints what the later steps of the set-up say too, when it is needed.
+func printNewClusterHints(c *cli.Context, r setup.Result, state config.State) {
+	w := c.App.Writer
+	say(w, "The cluster %q accepts clients on %s, over TLS only. Their CA (sslrootcert) is %s.", r.Cluster, api.OrList(r.ReadWrite), r.CA)
+	if !hasOneAddress(r.Status, state, c.IsSet("san")) {
+		say(w, "Give applications one address, with which every driver follows a failover: pgha config set floating=IP")
+		say(w, "In a cloud, use a load balancer instead: pgha help load-balancer")
+	}
+	if state.Backups {
+		say(w, "Backups to both nodes' disks start automatically when the second host has joined: pgha backup")
+	}
+	say(w, "Instead of sudo -u postgres psql, systemctl status postgresql and patronictl list, use pgha psql and pgha status.")
 }
 
 // hasOneAddress reports whether a new or restored cluster has a floating address or the name of a load balancer. Such a name comes

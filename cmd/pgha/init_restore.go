@@ -78,7 +78,7 @@ func readRecoveryKey(c *cli.Context) (key recoverybundle.RecoveryKey, err error)
 		}
 	case text != "":
 		text = hideArgument(text)
-		fmt.Fprintln(os.Stderr, "warning: --restore leaves the recovery key in the shell's history and in sudo's command line and log: "+
+		say(os.Stderr, "warning: --restore leaves the recovery key in the shell's history and in sudo's command line and log: "+
 			"use --restore-file FILE")
 	}
 	if key, err = recoverybundle.ParseRecoveryKey(text); err != nil {

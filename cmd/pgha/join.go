@@ -3,13 +3,16 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 	"slices"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
 	"pgha/internal/base/textfile"
 	"pgha/internal/model/cluster"
+	"pgha/internal/node/advice"
 	"pgha/internal/setup"
 )
 
@@ -18,10 +21,9 @@ func joinCommand() *cli.Command {
 		Name:      "join",
 		Usage:     "join this host to a cluster, with a TOKEN or a shared secret",
 		ArgsUsage: "[TOKEN]",
-		UsageText: "pgha join TOKEN   # the second data node\n" +
-			"pgha join --witness TOKEN   # the small third host",
+		UsageText: "pgha join TOKEN   # the token decides whether this host becomes a data node or the witness",
 		Flags: append([]cli.Flag{
-			&cli.BoolFlag{Name: "witness", Usage: "join as a witness: etcd quorum only, no PostgreSQL"},
+			&cli.BoolFlag{Name: "witness", Usage: "join only as a witness, which votes and stores no data; --secret-file needs this"},
 			&cli.DurationFlag{Name: "wait", Usage: "retry for `TIME`, such as 15m, while the cluster is unreachable",
 				DefaultText: "try once"},
 			&cli.StringFlag{Name: "token-file", Usage: "read the token from `FILE` (- for standard input) to keep it off the command line"},
@@ -34,10 +36,8 @@ func joinCommand() *cli.Command {
 
 // readToken reads the join token from the argument or from --token-file.
 func readToken(c *cli.Context) (cluster.Token, error) {
-	text := c.Args().First()
+	text := strings.Join(c.Args().Slice(), " ")
 	switch file := c.String("token-file"); {
-	case c.NArg() > 1:
-		return cluster.Token{}, fmt.Errorf("join takes one token, but was given %d arguments", c.NArg())
 	case file != "" && text != "":
 		return cluster.Token{}, errors.New("give the token as an argument or with --token-file, not both")
 	case file != "":
@@ -48,7 +48,22 @@ func readToken(c *cli.Context) (cluster.Token, error) {
 	case text == "":
 		return cluster.Token{}, errors.New("join needs the token that pgha init or pgha token create printed: pgha join TOKEN")
 	}
-	return cluster.FindToken(text)
+	return findToken(text, c.Args().Slice())
+}
+
+// findToken also accepts a token that a terminal or a chat has broken at spaces. Its checksum shows whether the parts belong together.
+func findToken(text string, args []string) (cluster.Token, error) {
+	token, err := cluster.FindToken(text)
+	isWholeInOnePart := err == nil
+	if !isWholeInOnePart {
+		if joined, joinedErr := cluster.FindToken(strings.Join(strings.Fields(text), "\n")); joinedErr == nil {
+			return joined, nil
+		}
+	}
+	if len(args) > 1 {
+		return cluster.Token{}, fmt.Errorf("join takes one token, but was given %d arguments that do not form one", len(args))
+	}
+	return token, err
 }
 
 func runJoin(c *cli.Context, s *setup.Setup) error {
@@ -72,6 +87,9 @@ func runJoin(c *cli.Context, s *setup.Setup) error {
 	if err != nil {
 		return err
 	}
+	if !c.IsSet("witness") {
+		o.Role = tok.Role
+	}
 	return s.Join(c.Context, o, tok)
 }
 
@@ -82,9 +100,29 @@ func printJoin(c *cli.Context, r setup.Result) error {
 			Changed bool `json:"changed"`
 		}{r.Status, r.Changed})
 	}
-	fmt.Fprintln(c.App.Writer)
-	printStatus(c.App.Writer, withStartupAdvice(r.Status), isVerbose(c))
+	printJoined(c.App.Writer, withStartupAdvice(r.Status), isVerbose(c))
 	return nil
+}
+
+// printJoined says how far the set-up is, and names the next command.
+func printJoined(w io.Writer, s api.Status, verbose bool) {
+	if isSettingUp(s) && !verbose {
+		host, create := "a small third host", advice.AddWitness
+		if slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Role == cluster.RoleWitness }) {
+			host, create = "the second data host", advice.AddDataNode
+		}
+		say(w, "\n%s has joined: %s.", s.SeenBy, describeSetUp(s))
+		say(w, "Next, on %s, run the other join command that pgha init has printed. To get a new one, run on %s: %s", host, s.Leader, create)
+		return
+	}
+	say(w, "\n%s has joined.", s.SeenBy)
+	printHealth(w, s, verbose)
+	if len(s.Members) != completeCluster || s.Leader == "" {
+		return
+	}
+	say(w, "\nThe web page is at %s. To log in: pgha page", pageAddress(s))
+	say(w, "For an application's database and user, run on %s: pgha db create --with-user NAME", s.Leader)
+	say(w, "To see what is left before production: pgha doctor")
 }
 
 // withStartupAdvice replaces the advice for a stopped PostgreSQL on nodes that are only starting, which is normal during a join.

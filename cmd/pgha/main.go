@@ -18,6 +18,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
+	"pgha/internal/base/remedy"
 	program "pgha/internal/base/run"
 	"pgha/internal/lab/netlab"
 	"pgha/internal/model/cluster"
@@ -65,7 +66,8 @@ func run(args []string) int {
 		return pluginResult{state: pluginUnknown, text: err.Error()}.print(app.Writer)
 	}
 	if exit.err != nil {
-		fmt.Fprintln(os.Stderr, "pgha: "+errorText(err, config.DefaultPaths()))
+		_, command := remedy.Split(err)
+		fmt.Fprintln(os.Stderr, screenOf(os.Stderr).layOut("pgha: "+errorText(err, config.DefaultPaths()), command))
 		if hasFlag(args, "json") && app.Metadata[jsonPrinted] == nil {
 			_ = printJSON(app.Writer, newJSONError(err)) // the exit status still reports the failure
 		}
@@ -216,7 +218,7 @@ var yesFlag = &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not 
 var hiddenYesFlag = &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Hidden: true}
 
 // verboseFlag has no short form, because pgha psql passes -v to psql.
-var verboseFlag = &cli.BoolFlag{Name: "verbose", Usage: "also print internal steps, and the phases of the last failover"}
+var verboseFlag = &cli.BoolFlag{Name: "verbose", Usage: "print every step and all details"}
 
 // hiddenVerboseFlag replaces verboseFlag on commands that run no operation.
 var hiddenVerboseFlag = &cli.BoolFlag{Name: verboseFlag.Name, Hidden: true}
@@ -233,9 +235,11 @@ func addCommonFlags(c *cli.Command) {
 	if !slices.Contains(c.Flags, cli.Flag(yesFlag)) {
 		c.Flags = append(c.Flags, hiddenYesFlag)
 	}
-	if c.Name == "status" || slices.Contains(c.Flags, cli.Flag(dryRunFlag)) {
+	switch {
+	case slices.Contains(c.Flags, cli.Flag(verboseFlag)):
+	case c.Name == "status" || slices.Contains(c.Flags, cli.Flag(dryRunFlag)):
 		c.Flags = append(c.Flags, verboseFlag)
-	} else {
+	default:
 		c.Flags = append(c.Flags, hiddenVerboseFlag)
 	}
 }

@@ -70,7 +70,7 @@ func printMembers(w io.Writer, l api.MemberList) error {
 	}
 	_ = t.Flush() // a write error cannot be reported here
 	for _, g := range l.Ghosts {
-		fmt.Fprintf(w, "\n%s\n  -> %s\n", g.What, g.Mend)
+		say(w, "\n%s\n  -> %s", g.What, g.Mend)
 	}
 	if len(l.Former) == 0 {
 		return nil

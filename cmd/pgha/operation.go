@@ -35,11 +35,14 @@ var dryRunFlag = &cli.BoolFlag{Name: "dry-run", Usage: "show the plan and change
 // operationFlags are the flags common to operations.
 var operationFlags = []cli.Flag{timeoutFlag, yesFlag, jsonFlag, dryRunFlag}
 
-// performAndShowStatus runs an operation on the local daemon, printing each step and then the cluster status.
+// performAndShowStatus runs an operation on the local daemon, and ends with its result and the cluster's health.
 func performAndShowStatus[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
 	_, raw, err := perform(c, newProgress(), op, req)
 	if err != nil {
 		return err
+	}
+	if text := describeResult(req, raw); text != "" && !c.Bool("json") {
+		say(c.App.Writer, "%s", api.Printable(text))
 	}
 	return printOutcome(c, string(op), raw)
 }
@@ -152,6 +155,8 @@ func perform[In, Out any](c *cli.Context, p *progress, op api.Op[In, Out], req I
 	if c.Duration("timeout") < 0 {
 		return result, nil, errors.New("--timeout is below 0: give a time such as 5m")
 	}
+	p.beginOneLine(isVerbose(c))
+	defer p.endOneLine()
 	return runOperation(c.Context, op, req, c.Duration("timeout"), stepPrinter(isVerbose(c), p.printf))
 }
 
@@ -205,31 +210,6 @@ func runOperation[In, Out any](
 		return result, nil, fmt.Errorf("decode result: %w", err)
 	}
 	return result, raw, nil
-}
-
-// printOutcome prints the cluster status after an operation. The --json output also includes result.
-func printOutcome(c *cli.Context, kind string, result any) error {
-	return printOutcomeDocument(c, kind, map[string]any{"result": result})
-}
-
-// printOutcomeDocument is like printOutcome for several results: --json prints document with the status added.
-func printOutcomeDocument(c *cli.Context, kind string, document map[string]any) error {
-	s, err := currentStatus(context.WithoutCancel(c.Context))
-	if err != nil {
-		err = fmt.Errorf("%s is done, but the status cannot be read: %w", kind, err)
-		if c.Bool("json") {
-			document["status"] = nil
-			err = errors.Join(err, outputJSON(c, document))
-		}
-		return err
-	}
-	if c.Bool("json") {
-		document["status"] = s
-		return outputJSON(c, document)
-	}
-	fmt.Fprintln(os.Stderr)
-	printStatus(c.App.Writer, s, isVerbose(c))
-	return nil
 }
 
 // operatorName returns the name of the user running this command, preferring SUDO_USER.

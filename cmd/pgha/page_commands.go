@@ -5,21 +5,21 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/internal/ui/web"
+	"pgha/internal/ui/prose"
 )
 
-// pageCommands returns the tree of the visible commands, by which the web page highlights those in its advice.
-func pageCommands() []web.Command {
+// pageCommands returns the tree of the visible commands, by which the terminal and the web page find those in a sentence.
+func pageCommands() []prose.Command {
 	app := newApp()
 	return describeCommands(app, app.Commands)
 }
 
-func describeCommands(app *cli.App, commands []*cli.Command) (out []web.Command) {
+func describeCommands(app *cli.App, commands []*cli.Command) (out []prose.Command) {
 	for _, c := range commands {
 		if c.Hidden {
 			continue
 		}
-		described := web.Command{Name: c.Name, Subcommands: describeCommands(app, c.Subcommands)}
+		described := prose.Command{Name: c.Name, Subcommands: describeCommands(app, c.Subcommands)}
 		described.RequiredArgs = countRequiredArgs(c.ArgsUsage)
 		if c.Name == "help" { // it searches the manual for any word, also one that its completion does not offer
 			described.TakesAnyWord = true

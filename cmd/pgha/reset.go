@@ -57,14 +57,14 @@ func runReset(c *cli.Context, reset resetMethod, req api.LeaveRequest) error {
 		if c.Bool("json") {
 			return outputJSON(c, r)
 		}
-		fmt.Fprintf(c.App.Writer, "This host is no longer a node. Its old data is in %s; delete the data when you no longer need it.\n",
+		say(c.App.Writer, "This host is no longer a node. Its old data is in %s; delete the data when you no longer need it.",
 			strings.Join(install.SetAsideDirs(r.MovedTo), " and "))
 		if r.PostgresOff {
 			fmt.Fprint(c.App.Writer, setup.PostgresOffNotice)
 		}
 		if r.StillMember {
-			fmt.Fprintf(c.App.Writer, "The other nodes still list %[1]s. To get the command that joins this host in its place, "+
-				"run on a data node: pgha member replace %[1]s\n", r.Node)
+			say(c.App.Writer, "The other nodes still list %[1]s. To get the command that joins this host in its place, "+
+				"run on a data node: pgha member replace %[1]s", r.Node)
 		}
 		return nil
 	})

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 
@@ -52,7 +51,11 @@ type prompter struct {
 }
 
 func (p prompter) Progress(format string, args ...any) { p.progress.printf(format, args...) }
-func (p prompter) Warn(err error)                      { fmt.Fprintln(os.Stderr, "pgha: "+err.Error()) }
+
+func (p prompter) Warn(err error) {
+	p.progress.endOneLine()
+	say(os.Stderr, "pgha: %v", err)
+}
 
 // Locked protects a command with --yes from here on. While it only waits for another one, it ends with its terminal.
 func (p prompter) Locked() {
@@ -62,7 +65,14 @@ func (p prompter) Locked() {
 }
 
 func (p prompter) Confirm(question string) error {
-	return confirmAndOutlive(p.c.Context, canSkipPrompt(p.c), question)
+	p.progress.endOneLine()
+	err := confirmAndOutlive(p.c.Context, canSkipPrompt(p.c), question)
+	// The steps of the other set-ups say what they have found, and a later question refers to that.
+	takesOverData := p.c.IsSet("restore") || p.c.IsSet("restore-file") || p.c.IsSet("adopt")
+	if name := commandName(p.c); name == "join" || name == "init" && !takesOverData {
+		p.progress.beginOneLine(isVerbose(p.c))
+	}
+	return err
 }
 
 func (p prompter) CheckConfirm() error {
@@ -70,6 +80,7 @@ func (p prompter) CheckConfirm() error {
 }
 
 func (p prompter) Ready(r setup.Result) error {
+	p.progress.endOneLine()
 	if !r.Repeated {
 		return p.printResult(p.c, r)
 	}
@@ -101,6 +112,7 @@ func (p prompter) runSetup(run func(*cli.Context, *setup.Setup) error) error {
 		s.Foreground = func(ctx context.Context) error { return runNode(ctx, s.Paths, io.Discard) }
 	}
 	err := run(p.c, s)
+	p.progress.endOneLine()
 	s.Unlock(err)
 	if dry, ok := errors.AsType[setup.DryRunError](err); ok {
 		return printDryRun(p.c, dry.Plan)

@@ -13,6 +13,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/ops/findings"
+	"pgha/internal/ui/prose"
 )
 
 func acknowledgeCommand() *cli.Command {
@@ -55,15 +56,19 @@ func parseDaysOrDuration(text string) (time.Duration, error) {
 	return time.Duration(days) * 24 * time.Hour, err
 }
 
-// printAcknowledgeHint names the codes of the findings, which their lines do not show.
-func printAcknowledgeHint(w io.Writer, s api.Status) {
+// acknowledgeHint names the codes of the findings, which their lines do not show.
+func acknowledgeHint(w screen, s api.Status) []string {
 	var codes []string
 	for _, c := range s.Conditions {
 		if c.IsFinding() && c.Severity != api.SeverityNote && !slices.Contains(codes, string(c.Code)) {
 			codes = append(codes, string(c.Code))
 		}
 	}
-	if len(codes) > 0 && s.Health == api.Degraded {
-		fmt.Fprintf(w, "To silence a known finding (%s): pgha status acknowledge --for 7d CODE\n", strings.Join(codes, ", "))
+	if len(codes) == 0 || s.Health != api.Degraded {
+		return nil
 	}
+	return w.wrap("", []prose.Span{
+		{Text: "To silence a known finding (" + strings.Join(codes, ", ") + "): "},
+		{Text: "pgha status acknowledge --for 7d CODE", Command: true},
+	})
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -26,8 +25,7 @@ type offlineStatus struct {
 func showOfflineStatus(ctx context.Context, w io.Writer, paths config.Paths, asJSON bool, cause error) error {
 	s := readOfflineStatus(ctx, paths, cause)
 	if !asJSON {
-		fmt.Fprintf(w, "UNKNOWN: %s\n", api.Printable(s.reason))
-		printToDo(w, s.todo)
+		s.print(screenOf(w))
 		return exitError{code: int(api.Unknown)}
 	}
 	status := map[string]any{"health": api.Unknown, "verdict": s.reason, "to_do": s.todo, "next_steps": s.nextSteps(),
@@ -36,6 +34,11 @@ func showOfflineStatus(ctx context.Context, w io.Writer, paths config.Paths, asJ
 		return err
 	}
 	return exitError{code: int(api.Unknown)}
+}
+
+func (s offlineStatus) print(w screen) {
+	w.printLines(w.labeled("", "UNKNOWN: "+s.reason))
+	printRemedies(w, api.Status{ToDo: s.todo, Next: api.NextSteps{s.step}})
 }
 
 // nextSteps ends with a question to another node, because this host knows nothing of the cluster.

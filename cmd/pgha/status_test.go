@@ -166,7 +166,7 @@ Read-only   10.0.0.1:5433  10.0.0.2:5433
 			s := healthyStatus()
 			tc.change(&s)
 			var b bytes.Buffer
-			printStatus(&b, s, false)
+			printStatus(&b, s, true)
 			if diff := cmp.Diff(strings.TrimPrefix(tc.want, "\n"), b.String()); diff != "" {
 				t.Errorf("status (-want +got):\n%s", diff)
 			}

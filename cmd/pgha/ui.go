@@ -9,11 +9,8 @@ import (
 	"io"
 	"os"
 	"strings"
-	"time"
 
 	"golang.org/x/term"
-
-	"pgha/api"
 )
 
 func isTerminal(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
@@ -56,7 +53,7 @@ func ask(ctx context.Context, prompt string) (string, error) {
 	if !isTerminal(os.Stdin) {
 		return "", fmt.Errorf("there is no terminal to ask on: run it with --yes (%w)", errDeclined)
 	}
-	fmt.Fprint(os.Stderr, prompt)
+	fmt.Fprint(os.Stderr, screenOf(os.Stderr).layOut(strings.TrimSuffix(prompt, " "))+" ")
 	input := bufio.NewReader(os.Stdin)
 	line, err := awaitAnswer(ctx, func() ([]byte, error) { return input.ReadBytes('\n') })
 	if errors.Is(err, io.EOF) {
@@ -98,21 +95,4 @@ func awaitAnswer(ctx context.Context, read func() ([]byte, error)) (string, erro
 		err = fmt.Errorf("read answer: %w", err)
 	}
 	return strings.TrimSpace(string(line)), err
-}
-
-// progress prints a command's current activity to stderr, one line per change, so that long waits are not silent.
-type progress struct {
-	start time.Time
-	last  string
-}
-
-func newProgress() *progress { return &progress{start: time.Now()} }
-
-func (p *progress) printf(format string, args ...any) {
-	text := api.Printable(fmt.Sprintf(format, args...))
-	if text == p.last || text == "" {
-		return
-	}
-	p.last = text
-	fmt.Fprintf(os.Stderr, "  %5.1fs  %s\n", time.Since(p.start).Seconds(), text)
 }

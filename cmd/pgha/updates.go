@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"io"
 
 	"github.com/urfave/cli/v2"
@@ -49,6 +48,6 @@ func updatesCommand() *cli.Command {
 
 func updatesAction(op api.Op[struct{}, api.UpdateRun], message string) cli.ActionFunc {
 	return func(c *cli.Context) error {
-		return performAndPrint(c, op, struct{}{}, func(w io.Writer, _ api.UpdateRun) { fmt.Fprintln(w, message) })
+		return performAndPrint(c, op, struct{}{}, func(w io.Writer, _ api.UpdateRun) { say(w, "%s", message) })
 	}
 }

@@ -143,26 +143,28 @@ func printLogin(c *cli.Context, u api.UserRequest, s userPassword) error {
 		}
 		return errors.Join(outputJSON(c, out), err, urlsErr)
 	}
+	shown := ""
 	if s.generated {
-		fmt.Fprintf(c.App.Writer, "\nThe password of %s, shown this once:\n\n    %s\n", u.Name, s.password)
+		shown = s.password
+		say(c.App.Writer, "\nThe password of %s, shown this once:\n\n%s%s", u.Name, verbatimIndent, shown)
 	}
 	switch {
 	case u.ActsAs != "":
-		fmt.Fprintf(c.App.Writer, "\nSwitch the applications to %s. Then retire their former login: pgha user drop NAME\n", u.Name)
+		say(c.App.Writer, "\nSwitch the applications to %s. Then retire their former login: pgha user drop NAME", u.Name)
 		return nil
 	case u.Monitor && u.Database == "":
-		fmt.Fprint(c.App.Writer, "\nAn exporter reaches its own node at that node's address, on PostgreSQL's own port (5442 by default), "+
-			"with TLS.\nlocalhost is refused there, and the clients' ports lead to other nodes too. See pgha help users\n")
+		say(c.App.Writer, "\nAn exporter reaches its own node at that node's address, on PostgreSQL's own port (5442 by default), "+
+			"with TLS.\nlocalhost is refused there, and the clients' ports lead to other nodes too. See pgha help users")
 		return nil
 	case u.Database == "":
-		fmt.Fprintf(c.App.Writer, "\nTo create a database for this user: pgha db create --owner %[1]s NAME\n"+
-			"To print connection strings: pgha db url --user %[1]s NAME\n", remedy.Quote(u.Name))
+		say(c.App.Writer, "\nTo create a database for this user: pgha db create --owner %[1]s NAME\n"+
+			"To print connection strings: pgha db url --user %[1]s NAME", remedy.Quote(u.Name))
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("user %s is ready, but %w", u.Name, err)
 	}
-	return printOverview(c.App.Writer, target)
+	return printFirstConnection(c.App.Writer, target, shown, isVerbose(c))
 }
 
 func dropUser(c *cli.Context, name string) error {

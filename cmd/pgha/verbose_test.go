@@ -52,13 +52,11 @@ func TestInternalStepsNeedVerbose(t *testing.T) {
 
 func TestFailoverPhasesNeedVerbose(t *testing.T) {
 	s := api.Status{Gate: &api.GateStatus{Failovers: []gate.Failover{{From: "n1", To: "n2", Admit: 1605 * time.Millisecond}}}}
-	for verbose, want := range map[bool]string{
-		false: "n1 -> n2 in 1605 ms\n",
-		true:  "n1 -> n2 in 1605 ms (detect 0, fence 0, admit 1605, promote 0, route 0)\n",
-	} {
+	const phases = "n1 -> n2 in 1605 ms (detect 0, fence 0, admit 1605, promote 0, route 0)\n"
+	for _, verbose := range []bool{false, true} {
 		var out strings.Builder
 		printStatus(&out, s, verbose)
-		if !strings.Contains(out.String(), want) {
+		if strings.Contains(out.String(), phases) != verbose {
 			t.Errorf("verbose %v: %s", verbose, &out)
 		}
 	}

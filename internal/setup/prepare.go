@@ -49,7 +49,7 @@ func (s *Setup) prepareHost(ctx context.Context, cfg *config.File, src dataSourc
 	}
 	if err := s.Confirm(plan + "Continue?"); err != nil {
 		if len(missing) > 0 {
-			err = fmt.Errorf("%s must be installed: %w", PackageNames(missing), err)
+			err = fmt.Errorf("the set-up did not install %s: %w", PackageNames(missing), err)
 		}
 		return err
 	}
@@ -94,6 +94,10 @@ func (s *Setup) planHost(ctx context.Context, cfg *config.File, src dataSource) 
 		}
 		if len(packages.Packages) > 0 {
 			lines = append(lines, "Setup installs "+PackageNames(packages.Packages)+" with the distribution's package manager.")
+		}
+		if src.create {
+			lines = append(lines, "The database takes this host's time zone, and sorts text by character code: Zebra before apple. "+
+				"A database that is created with --locale sorts as its language does.")
 		}
 		lines = append(lines, describeMemory(cfg),
 			"Setup stops and disables the distribution's own postgresql, patroni, haproxy and etcd services.")

@@ -61,12 +61,12 @@ func ForMember(f Facts, m api.MemberStatus) api.NextSteps {
 		return api.NextSteps{{Action: api.StepRepairHost, Node: f.Primary, Text: text}}
 	case m.OutOfService != "":
 		step := run(m.Name, config.RejoinCommand)
-		step.Text = fmt.Sprintf("%s must join again with pgha member replace %[1]s on %s; first move its data aside, on %[1]s: %[3]s",
-			m.Name, f.Primary, step.Command)
+		step.Text = fmt.Sprintf("%s must join again. The first step moves its data aside, and names the next one. Run on %[1]s: %[2]s",
+			m.Name, step.Command)
 		return unlessLastIntactCopy(f, m, step)
 	case m.EtcdDiffers:
 		step := run(m.Name, "pgha reset")
-		step.Text = m.Name + " must join again; first, on " + m.Name + " run pgha reset"
+		step.Text = m.Name + " must join again; first run on " + m.Name + ": " + step.Command
 		return unlessLastIntactCopy(f, m, step)
 	case m.DataDir.State == api.DataDirUnmounted:
 		return api.NextSteps{mountDisk(m)}

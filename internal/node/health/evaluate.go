@@ -98,15 +98,6 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	o.reported = append(checkOwnAddress(ctx, n, o), o.reported...)
 	o.isNew = o.hasView && o.quorum && o.lastPrimary == "" && w.View.SystemID == ""
 	o.strict, o.syncLeader, o.strictCopies = w.Settings.Strict, w.View.Sync.Leader, w.View.Sync.Strict
-	v := explainWrites(o, explainStrict(o, assess(o)))
-	s.OnlyReadOnly = onlyReadOnly(o, v)
-	v = explainDates(o, v)
-	s.Members, s.Leader = o.members, o.leader
-	s.Health = v.health
-	s.Promise = v.durability
-	s.Survives = v.survives
-	s.Verdict = v.text
-	s.Next = v.next
 	s.Generation = n.Generation()
 	s.Detached = n.Generations().Detached
 	s.Floating = floatingStatus(w, reports)
@@ -122,10 +113,24 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	notes := slices.Concat(longWork(o.members), updateNotes, pendingRestarts(o.members), uninspectedDatabases(o.members),
 		w.Major.Conditions(), invalidDatabases(o.evidence[o.leader]), caNotes(w, self.Trusted, n.Now()), s.Backups.KeyConditions(),
 		keptData(o.members), untestedPatroni(w.Members, reports), driftingClocks(o, reports), laggingReplicas(o))
+	s.Findings = collectFindings(w, reports, n.Now())
+	return withEndpoints(withVerdict(s, o, notes), w)
+}
+
+// withVerdict adds the health, its reasons and the remedies. It is pure.
+func withVerdict(s api.Status, o observation, notes api.Conditions) api.Status {
+	v := explainWrites(o, explainStrict(o, assess(o)))
+	s.OnlyReadOnly = onlyReadOnly(o, v)
+	v = explainDates(o, v)
+	s.Members, s.Leader = o.members, o.leader
+	s.Health = v.health
+	s.Promise = v.durability
+	s.Survives = v.survives
+	s.Verdict = v.text
+	s.Next = v.next
 	s.Conditions = slices.Concat(o.reported.With(api.CodeAddressLost), verdictConditions(o, v), notes).Merged()
 	s.ToDo = slices.Concat(putCausesFirst(o, v), notes.Lines())
-	s.Findings = collectFindings(w, reports, n.Now())
-	return withEndpoints(s, w)
+	return s
 }
 
 // checkOwnAddress reports that this host has lost the node's address.

@@ -480,7 +480,7 @@ func restartProcesses(ctx context.Context, n *node.Node, steps ops.Steps, name s
 		return nil, fmt.Errorf("restart the upgraded processes on %s: %w", name, err)
 	}
 	if len(r.Parts) > 0 {
-		steps.Report("%s: %s restarted; PostgreSQL and its sessions keep running", name, strings.Join(r.Parts, " and "))
+		steps.Report("%s: %s restarted, which closed no session", name, strings.Join(r.Parts, " and "))
 	}
 	return r.Parts, nil
 }

@@ -32,7 +32,7 @@ const libpqOption, socketOption = "tcp_user_timeout", "TCP_USER_TIMEOUT"
 
 // Clients lists the supported clients.
 var Clients = []Client{
-	{Name: "libpq", Title: "psql, and others with libpq 13 or newer", UserTimeoutOption: libpqOption},
+	{Name: "libpq", Title: "clients with libpq 13 or newer", UserTimeoutOption: libpqOption},
 	{Name: "psycopg2", Title: "psycopg2", Form: "the same URL", UserTimeoutOption: libpqOption},
 	{Name: "psycopg3", Title: "psycopg 3", Form: "Python code", UserTimeoutOption: libpqOption, Pooled: "prepare_threshold=None"},
 	{

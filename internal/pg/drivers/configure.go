@@ -129,12 +129,21 @@ func (t Target) URLs() (URLs, error) {
 	return urls, errors.Join(errs...)
 }
 
+// URLWithCA returns a short URL for a client that has the cluster's CA at this path.
+func (t Target) URLWithCA(path string) (string, error) {
+	v := newView(t)
+	v.caPath = path
+	return render("portable-url", v)
+}
+
 func (t Target) firstAddress() Target {
 	t.Addresses = t.Addresses[:min(len(t.Addresses), 1)]
 	return t
 }
 
-func newView(t Target) view { return view{t, TimersFor(t.Profile, t.Route == Floating)} }
+func newView(t Target) view {
+	return view{Target: t, Timers: TimersFor(t.Profile, t.Route == Floating)}
+}
 
 //go:embed clients.tmpl
 var templateText string

@@ -1,6 +1,7 @@
 package drivers
 
 import (
+	"cmp"
 	"net"
 	"net/url"
 	"slices"
@@ -64,13 +65,14 @@ func (t Target) pastPooler() Target {
 type view struct {
 	Target
 	Timers
+	caPath string // replaces CAFile
 }
 
 func (v view) CA() string {
 	if v.OwnCertificate {
 		return systemCAFile
 	}
-	return CAFile
+	return cmp.Or(v.caPath, CAFile)
 }
 
 func (v view) Fields() Fields {

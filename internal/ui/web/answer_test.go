@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"pgha/api"
+	"pgha/internal/ui/prose"
 )
 
 // raise returns a change that degrades a status with the conditions.
@@ -55,10 +56,10 @@ func TestAnswerWrites(t *testing.T) {
 		"no HAProxy":           {func(s *api.Status) { s.Members[0].Children = nil }, maybe, "degraded"},
 		"silent primary":       {func(s *api.Status) { *s = primaryDown() }, no + " through n2", "no-leader"},
 		"isolated primary":     {isolate("n1"), no + " through n1", "no-leader"},
-		"isolated witness":     {isolate("witness"), unknownHeadline, "critical"},
-		"primary without pgha": {func(s *api.Status) { s.Gate.Unknown = true }, unknownHeadline, "degraded"},
-		"lease elsewhere":      {func(s *api.Status) { s.Gate.Owner = "n2" }, unknownHeadline, "degraded"},
-		"starting":             {func(s *api.Status) { *s = api.Status{Health: api.Unknown} }, unknownHeadline, "unknown"},
+		"isolated witness":     {isolate("witness"), prose.UnknownHeadline, "critical"},
+		"primary without pgha": {func(s *api.Status) { s.Gate.Unknown = true }, prose.UnknownHeadline, "degraded"},
+		"lease elsewhere":      {func(s *api.Status) { s.Gate.Owner = "n2" }, prose.UnknownHeadline, "degraded"},
+		"starting":             {func(s *api.Status) { *s = api.Status{Health: api.Unknown} }, prose.UnknownHeadline, "unknown"},
 	} {
 		s := healthy()
 		tc.change(&s)
@@ -67,7 +68,7 @@ func TestAnswerWrites(t *testing.T) {
 			t.Errorf("%s: nothing to do = %t", name, got)
 		}
 		if !strings.Contains(page, "<div><h1>"+tc.headline+"</h1>") || pageTone(s) != tc.tone {
-			t.Errorf("%s: got %+v in %s, want %q in %s", name, answerWrites(s), pageTone(s), tc.headline, tc.tone)
+			t.Errorf("%s: got %+v in %s, want %q in %s", name, prose.AnswerWrites(s), pageTone(s), tc.headline, tc.tone)
 		}
 	}
 }
@@ -75,7 +76,7 @@ func TestAnswerWrites(t *testing.T) {
 func TestWritesAreUnknownWithoutDaemon(t *testing.T) {
 	b := newBrowser(t, &fakeDaemon{err: errors.New("no answer")})
 	b.header = map[string]string{"X-Certificate": "root@n1"}
-	if _, page, _ := b.get("/"); !strings.Contains(page, "<h1>"+unknownHeadline) || !strings.Contains(page, "<code>pgha logs</code>") {
+	if _, page, _ := b.get("/"); !strings.Contains(page, "<h1>"+prose.UnknownHeadline) || !strings.Contains(page, "<code>pgha logs</code>") {
 		t.Errorf("the page is %s", page)
 	}
 }
@@ -98,7 +99,7 @@ func TestToDoStartsWithMostSevere(t *testing.T) {
 			api.CodeDiskLow.New("disk", "")}
 		s.ToDo = append(s.Conditions.Lines(), "step 1", "step 2")
 		var got []string
-		for _, a := range buildToDo(s, newCommandFinder(testCommands)) {
+		for _, a := range buildToDo(s, prose.NewCommandFinder(testCommands)) {
 			got = append(got, string(a.Severity)+" "+a.Text[0].Text)
 		}
 		if !slices.Equal(got, want) {

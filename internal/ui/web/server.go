@@ -19,6 +19,7 @@ import (
 	"pgha/api"
 	"pgha/assets"
 	"pgha/internal/model/cluster"
+	"pgha/internal/ui/prose"
 )
 
 const (
@@ -36,7 +37,7 @@ type Options struct {
 	Access Access
 	Log    *slog.Logger
 	// Commands are the commands of pgha, which the pages highlight in advice.
-	Commands []Command
+	Commands []prose.Command
 	// Doctor checks all nodes and returns the findings, most severe first. Nil disables the doctor page.
 	Doctor func(ctx context.Context) ([]Finding, error)
 }
@@ -45,7 +46,7 @@ type Options struct {
 type Server struct {
 	access      Access
 	log         *slog.Logger
-	commands    commandFinder
+	commands    prose.CommandFinder
 	cache       statusCache
 	runs        runTracker
 	checks      doctorCache
@@ -64,7 +65,7 @@ type staticFile struct {
 // New returns the web UI of a node. It queries the daemon only on demand.
 func New(o Options) (*Server, error) {
 	s := &Server{access: o.Access, log: o.Log.With("component", "page"), cache: statusCache{source: o.Source},
-		commands: newCommandFinder(o.Commands), mux: http.NewServeMux(), crossOrigin: http.NewCrossOriginProtection()}
+		commands: prose.NewCommandFinder(o.Commands), mux: http.NewServeMux(), crossOrigin: http.NewCrossOriginProtection()}
 	s.runs.source, s.checks.check = o.Source, o.Doctor
 	if err := s.loadAssets(assets.Web); err != nil {
 		return nil, fmt.Errorf("load page: %w", err)
@@ -282,7 +283,7 @@ func (s *Server) renderUnavailable(w http.ResponseWriter, r *http.Request, v vis
 	if refusal, ok := errors.AsType[*cluster.Error](err); ok {
 		text = formatSentence(refusal.Message)
 	}
-	p.Title, p.Body = unknownHeadline, s.commands.split(text)
+	p.Title, p.Body = prose.UnknownHeadline, s.commands.Split(text)
 	p.Health, p.Live = "unknown", refreshSeconds
 	s.render(w, http.StatusServiceUnavailable, "unavailable", p)
 }

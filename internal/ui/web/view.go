@@ -10,6 +10,7 @@ import (
 	"pgha/api"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
+	"pgha/internal/ui/prose"
 )
 
 // overviewPage is the data of the main page, in order of importance.
@@ -17,7 +18,7 @@ type overviewPage struct {
 	Cluster, SeenBy string
 	At              time.Time
 	Tone            string // see pageTone
-	Writes          writeAnswer
+	Writes          prose.WriteAnswer
 	ToDo            []advice
 	NothingToDo     bool // ToDo has only notes
 	Health          string
@@ -51,7 +52,7 @@ type failoverView struct {
 type memberView struct {
 	Name, Role, Tone, State string
 	Facts                   []labeledValue
-	Problems                [][]textSpan
+	Problems                [][]prose.Span
 	Certificates            []certificateView
 }
 
@@ -78,14 +79,12 @@ func healthTitle(h api.Health) string {
 }
 
 // buildOverview returns the content of the main page. It is pure.
-func buildOverview(s api.Status, events []api.Event, samples []api.Sample, commands commandFinder, now time.Time) overviewPage {
-	for _, m := range s.Members {
-		commands.members = append(commands.members, m.Name)
-	}
+func buildOverview(s api.Status, events []api.Event, samples []api.Sample, commands prose.CommandFinder, now time.Time) overviewPage {
+	commands = commands.WithMembers(s.Members)
 	tone := pageTone(s)
 	v := overviewPage{
 		Cluster: s.Cluster, SeenBy: s.SeenBy, At: s.At, Tone: tone,
-		Writes: answerWrites(s), ToDo: buildToDo(s, commands), NothingToDo: tone == "healthy",
+		Writes: prose.AnswerWrites(s), ToDo: buildToDo(s, commands), NothingToDo: tone == "healthy",
 		Health: healthTitle(s.Health), Verdict: s.Verdict,
 		Facts: buildSummary(s), ReadWrite: buildEndpoints(s, s.ReadWrite), ReadOnly: buildEndpoints(s, s.ReadOnly), Events: events,
 		Floating: s.Floating,
@@ -210,7 +209,7 @@ func buildFailover(f gate.Failover) failoverView {
 	}
 }
 
-func buildMember(s api.Status, m api.MemberStatus, commands commandFinder, now time.Time) memberView {
+func buildMember(s api.Status, m api.MemberStatus, commands prose.CommandFinder, now time.Time) memberView {
 	out := memberView{Name: m.Name, Role: "replica", Tone: "good", State: m.State}
 	switch {
 	case m.Role == cluster.RoleWitness:
@@ -255,7 +254,7 @@ func buildMember(s api.Status, m api.MemberStatus, commands commandFinder, now t
 		add("Maintenance", m.Maintenance.Reason)
 	}
 	for _, p := range m.Problems {
-		out.Problems = append(out.Problems, commands.split(p))
+		out.Problems = append(out.Problems, commands.Split(p))
 	}
 	for _, c := range m.Certificates {
 		out.Certificates = append(out.Certificates, buildCertificate(c, now))

@@ -9,25 +9,25 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
+	"pgha/internal/ui/prose"
 )
 
 // testCommands is the part of the command line's tree that these tests mention.
-var testCommands = []Command{
-	{Name: "backup", Subcommands: []Command{{Name: "on"}, {Name: "now"}}},
-	{Name: "config", Subcommands: []Command{{Name: "set", RequiredArgs: 1}}},
-	{Name: "db", Subcommands: []Command{{Name: "drop", RequiredArgs: 1}}},
+var testCommands = []prose.Command{
+	{Name: "backup", Subcommands: []prose.Command{{Name: "on"}, {Name: "now"}}},
+	{Name: "config", Subcommands: []prose.Command{{Name: "set", RequiredArgs: 1}}},
+	{Name: "db", Subcommands: []prose.Command{{Name: "drop", RequiredArgs: 1}}},
 	{Name: "help", TakesAnyWord: true},
 	{Name: "logs", Choices: []string{"patroni", "postgres"}},
-	{Name: "maintenance", Subcommands: []Command{{Name: "leave"}}},
-	{Name: "operation", Subcommands: []Command{{Name: "follow"}}},
-	{Name: "recover", Subcommands: []Command{{Name: "data"}, {Name: "quorum"}}},
-	{Name: "token", Subcommands: []Command{{Name: "create"}}},
+	{Name: "maintenance", Subcommands: []prose.Command{{Name: "leave"}}},
+	{Name: "operation", Subcommands: []prose.Command{{Name: "follow"}}},
+	{Name: "recover", Subcommands: []prose.Command{{Name: "data"}, {Name: "quorum"}}},
+	{Name: "token", Subcommands: []prose.Command{{Name: "create"}}},
 	{Name: "doctor"}, {Name: "psql"}, {Name: "reinit", RequiredArgs: 1}, {Name: "reset"}, {Name: "resume"}, {Name: "status"}, {Name: "top"},
 }
 
 func TestSplitCommands(t *testing.T) {
-	commands := newCommandFinder(testCommands)
-	commands.members = []string{"n1", "n2"}
+	commands := prose.NewCommandFinder(testCommands).WithMembers([]api.MemberStatus{{Name: "n1"}, {Name: "n2"}})
 	for text, want := range map[string]string{
 		"bring back n1 (its pgha does not answer): start its host if that is down, then on it: systemctl start pgha": "bring back n1 (its pgha does not answer): start its host if that is down, then on it: [systemctl start pgha]",
 		"n1: pg_hba: it refuses all clients: pgha config set 'hba-=hostssl all all all reject'":                      "n1: pg_hba: it refuses all clients: [pgha config set 'hba-=hostssl all all all reject']",
@@ -53,7 +53,7 @@ func TestSplitCommands(t *testing.T) {
 		"pgha status.":                                    "[pgha status].", "the pgha of n1 is old": "the pgha of n1 is old",
 	} {
 		var b strings.Builder
-		for _, x := range commands.split(text) {
+		for _, x := range commands.Split(text) {
 			if x.Command {
 				b.WriteString("[" + x.Text + "]")
 			} else {
@@ -206,7 +206,7 @@ func TestOverviewShowsUnreachableReplica(t *testing.T) {
 		replica.Reachable = !down
 		s.ReadWrite = []string{netip.AddrPortFrom(s.Members[0].Addr, 5432).String(), netip.AddrPortFrom(replica.Addr, 5432).String()}
 		s.Backups = &api.Backups{On: true, Disks: []string{"n1", "n2"}}
-		v := buildOverview(s, nil, nil, newCommandFinder(testCommands), s.At)
+		v := buildOverview(s, nil, nil, prose.NewCommandFinder(testCommands), s.At)
 		if v.ReadWrite[0].Down || v.ReadWrite[1].Down != down {
 			t.Errorf("down=%t: endpoints = %+v", down, v.ReadWrite)
 		}

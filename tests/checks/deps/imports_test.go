@@ -32,7 +32,7 @@ var layers = []layer{
 			"internal/node/advice",
 		},
 	},
-	{dirs: []string{"internal/ui", "internal/lab"}, shared: []string{"internal/lab/netlab"}},
+	{dirs: []string{"internal/ui", "internal/lab"}, shared: []string{"internal/lab/netlab", "internal/ui/prose"}},
 	{dirs: []string{"api"}},
 	{dirs: []string{"internal/model"}, shared: []string{"internal/model/pki", "internal/model/cluster"}},
 	{

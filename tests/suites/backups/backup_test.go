@@ -46,7 +46,7 @@ func TestBackupHealth(t *testing.T) {
 				return s.Health == api.Degraded && s.Conditions.Has(api.CodeRestoreCheckFailed)
 			})
 		}
-		r.MustFail(t, "n1", []string{"status"}, "last restore check", "FAILED (pgha backup check)")
+		r.MustFail(t, "n1", []string{"status", "--verbose"}, "last restore check", "FAILED (pgha backup check)")
 		r.MustFail(t, "n1", []string{"backup", "check"}, "the table orders is damaged")
 		r.AwaitFinding(t, "n1", "restore-check", doctor.Warning, "the table orders is damaged", "pgha backup check")
 		_, err = etcd.Delete(timeoutCtx(t, waitTimeout), key)

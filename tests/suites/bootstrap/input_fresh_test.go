@@ -55,7 +55,7 @@ func TestBadInputOnFreshHost(t *testing.T) {
 			want: []string{"no terminal to ask on", "--yes", "nothing was changed"}},
 
 		{name: "packages missing, install refused", args: without("--yes", initArgs()), setup: chainSetups(noApt, noPatroni, noPostgres),
-			want: []string{"postgresql, patroni, python3-etcd, python3-idna must be installed", "run it with --yes"}},
+			want: []string{"did not install postgresql, patroni, python3-etcd, python3-idna", "run it with --yes"}},
 		{name: "packages missing, unknown distribution", args: initArgs(), setup: chainSetups(noApt, noPatroni),
 			want: []string{"has no apt-get", "install patroni python3-etcd python3-idna yourself"}},
 		{name: "PostgreSQL missing", args: initArgs(), setup: chainSetups(noApt, noPostgres),

@@ -91,7 +91,7 @@ func checkResetWitness(e testEnv) {
 	if got := e.etcdMembers(c); got != "n1 n2" {
 		e.t.Errorf("after the reset of the witness etcd has %q", got)
 	}
-	e.awaitStatusOutput("n2", 1, "DEGRADED", "etcd would lose its quorum", "pgha token create --witness")
+	e.awaitStatusOutput("n2", 1, "DEGRADED: 2 of 3 hosts are set up", "pgha token create --witness")
 	e.join("witness", e.createToken("n2", "--witness"), "--witness")
 	e.awaitHealthy("n1")
 	if got := e.etcdMembers(c); got != "n1 n2 witness" {

@@ -127,7 +127,7 @@ func (c *threeNodeCluster) testClientsAndStatus(t *testing.T) {
 		if got := slices.Sorted(slices.Values(s.ReadWrite)); !slices.Equal(got, want) {
 			t.Errorf("%s names %v for writing, want %v", h, got, want)
 		}
-		testEnv{t, c.Bed}.awaitStatusOutput(h, int(api.Healthy), "HEALTHY: the loss of any one node is survivable now")
+		testEnv{t, c.Bed}.awaitStatusOutput(h, int(api.Healthy), "HEALTHY: any one host can fail", "Clients can write.")
 	}
 }
 

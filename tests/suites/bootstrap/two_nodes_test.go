@@ -114,11 +114,11 @@ func checkTwoNodeStatus(e testEnv, host string) {
 	if n1, n2 := findMember(s, "n1").Etcd, findMember(s, "n2").Etcd; n1 != "voter" || n2 != "learner" {
 		e.t.Errorf("etcd: n1 is a %s and n2 a %s; want a voter and a learner", n1, n2)
 	}
-	out := e.awaitStatusOutput(host, 1, "DEGRADED: the loss of n1 is not covered: it is the only etcd voter",
+	e.awaitStatusOutput(host, 1, "DEGRADED: 2 of 3 hosts are set up, so there is no failover yet",
 		"automatic failover is off: add a witness (pgha token create --witness)",
-		"synchronous: every acknowledged commit is on n1 and n2")
-	if strings.Contains(out, "the loss of n2 is not covered") {
-		e.t.Errorf("status warns of the loss of n2, which changes nothing:\n%s", out)
+		"every acknowledged commit is on n1 and n2")
+	if strings.Contains(s.Verdict, "the loss of n2 is not covered") {
+		e.t.Errorf("status warns of the loss of n2, which changes nothing: %s", s.Verdict)
 	}
 }
 
@@ -133,7 +133,7 @@ func checkReplicaLoss(e testEnv) {
 	if s.Leader != "n1" || findMember(s, "n1").Timeline != findMember(before, "n1").Timeline || e.postmasterPID("n1") != pid {
 		e.t.Errorf("the loss of n2 changed the primary: %s", testbed.FormatMembers(s))
 	}
-	e.awaitStatusOutput("n1", 1, "the loss of n1 is not covered", "bring back n2", "commits are on n1 alone", "UNREACHABLE")
+	e.awaitStatusOutput("n1", 1, "n1 must not fail now", "bring back n2", "commits are on n1 alone", "UNREACHABLE")
 	e.awaitCommit(w)
 	e.must(e.bed.PowerOn(e.waitCtx(), "n2"))
 	checkTwoNodeStatus(e, "n1")
@@ -189,7 +189,7 @@ func checkLateWitnessJoin(e testEnv, token string) {
 				e.t.Errorf("%s is %s in etcd, want voter", m.Name, m.Etcd)
 			}
 		}
-		e.awaitStatusOutput(host, 0, "HEALTHY: the loss of any one node is survivable now")
+		e.awaitStatusOutput(host, 0, "HEALTHY: any one host can fail", "Clients can write.")
 	}
 	checkPatroniUsesLocalEtcd(e)
 	e.awaitCommit(w)

@@ -232,6 +232,7 @@ func (r *testRig) testUsersAndDatabases(t *testing.T, _ *testbed.Writer) {
 	replica := clustertest.OtherDataNode(r.AwaitHealthy(t).Leader)
 	r.runJSON(t, &owner, replica, "user", "create", "--json", "shop") // must also work on a replica
 	r.MustRun(t, "n1", "db", "create", "--owner", "shop", "shop")
+	r.checkPrintedConnections(t, replica)
 	login := func(host string, port uint16, user, password, sql string) error {
 		return r.execAsUser(t, host, port, user, password, sql)
 	}

@@ -1,12 +1,14 @@
-package web
+package prose
 
 import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"pgha/api"
 )
 
-// Command is a node in the tree of a program's commands. The page needs the tree to see where a command in a sentence ends.
+// Command is a node in the tree of a program's commands. The tree shows where a command in a sentence ends.
 type Command struct {
 	Name        string
 	Subcommands []Command
@@ -32,25 +34,35 @@ var otherPrograms = []Command{
 	}},
 }
 
-// textSpan is a piece of a sentence. Commands are highlighted for copying.
-type textSpan struct {
+// Span is a piece of a sentence. A display sets commands apart for copying.
+type Span struct {
 	Text    string
 	Command bool
 }
 
-// commandFinder finds the commands in sentences.
-type commandFinder struct {
+// CommandFinder finds the commands in sentences.
+type CommandFinder struct {
 	programs []Command
 	members  []string // the names of the nodes, which count as arguments of any command
 }
 
-func newCommandFinder(pghaCommands []Command) commandFinder {
-	return commandFinder{programs: append([]Command{{Name: "pgha", Subcommands: pghaCommands}}, otherPrograms...)}
+// NewCommandFinder returns a finder of these commands of pgha, and of those of other programs.
+func NewCommandFinder(pghaCommands []Command) CommandFinder {
+	return CommandFinder{programs: append([]Command{{Name: "pgha", Subcommands: pghaCommands}}, otherPrograms...)}
 }
 
-// split splits text into plain and command spans.
-func (f commandFinder) split(text string) []textSpan {
-	var out []textSpan
+// WithMembers returns a finder that knows the names of the cluster's nodes.
+func (f CommandFinder) WithMembers(members []api.MemberStatus) CommandFinder {
+	f.members = nil
+	for _, m := range members {
+		f.members = append(f.members, m.Name)
+	}
+	return f
+}
+
+// Split splits text into plain and command spans.
+func (f CommandFinder) Split(text string) []Span {
+	var out []Span
 	start := 0 // start of the pending plain span
 	for pos := 0; pos < len(text); {
 		n := 0
@@ -62,20 +74,20 @@ func (f commandFinder) split(text string) []textSpan {
 			continue
 		}
 		if pos > start {
-			out = append(out, textSpan{Text: text[start:pos]})
+			out = append(out, Span{Text: text[start:pos]})
 		}
-		out = append(out, textSpan{Text: text[pos : pos+n], Command: true})
+		out = append(out, Span{Text: text[pos : pos+n], Command: true})
 		pos += n
 		start = pos
 	}
 	if start < len(text) {
-		out = append(out, textSpan{Text: text[start:]})
+		out = append(out, Span{Text: text[start:]})
 	}
 	return out
 }
 
 // commandLen returns the length of the command that text starts with, or 0. The name of a program alone is no command.
-func (f commandFinder) commandLen(text string) int {
+func (f CommandFinder) commandLen(text string) int {
 	command, isProgram := findCommand(f.programs, firstWord(text))
 	if !isProgram {
 		return 0
@@ -100,7 +112,7 @@ func (f commandFinder) commandLen(text string) int {
 var argumentPattern = regexp.MustCompile(`^[-/\d]|^[A-Z]+$|\w[_.]\w|=`)
 
 // argumentsLen returns the length of the arguments in the text that follows a command's name, each with the space before it.
-func (f commandFinder) argumentsLen(command Command, text string) (n int) {
+func (f CommandFinder) argumentsLen(command Command, text string) (n int) {
 	previous := ""
 	for count := 0; strings.HasPrefix(text[n:], " "); count++ {
 		word := quotedPrefix(text[n+1:])

@@ -1,0 +1,123 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"golang.org/x/term"
+
+	"pgha/api"
+	"pgha/internal/ui/prose"
+)
+
+const (
+	// maxTextWidth keeps lines readable in a wide window.
+	maxTextWidth = 100
+	// verbatimIndent begins a line that must stay as it is, such as a command, a password or SQL.
+	verbatimIndent = "    "
+	remedyPrefix   = "  -> "
+)
+
+// screen prints sentences for people. On a terminal it wraps them; a pipe or a file gets each on one line, so that grep finds it.
+type screen struct {
+	io.Writer
+	width, height int // 0 unless it is a terminal
+	commands      prose.CommandFinder
+}
+
+// screenOf returns w itself if that is a screen already.
+func screenOf(w io.Writer) screen {
+	if s, ok := w.(screen); ok {
+		return s
+	}
+	f, ok := w.(*os.File)
+	if !ok {
+		return screen{Writer: w}
+	}
+	width, height, err := term.GetSize(int(f.Fd()))
+	if err != nil || width == 0 {
+		return screen{Writer: w}
+	}
+	return newScreen(w, width, height)
+}
+
+func newScreen(w io.Writer, width, height int) screen {
+	return screen{Writer: w, width: width, height: height, commands: prose.NewCommandFinder(pageCommands())}
+}
+
+// say prints the formatted text and a line break.
+func say(w io.Writer, format string, args ...any) {
+	fmt.Fprintln(w, screenOf(w).layOut(fmt.Sprintf(format, args...)))
+}
+
+// layOut wraps each line of text below its own indentation. The text may end with one of the commands.
+func (s screen) layOut(text string, commands ...string) string {
+	if s.width == 0 {
+		return text
+	}
+	var out []string
+	for line := range strings.SplitSeq(text, "\n") {
+		sentence := strings.TrimPrefix(strings.TrimLeft(line, " "), "-> ")
+		// A key or a token is too long for a line, and its line is there to be copied.
+		hasLongWord := slices.ContainsFunc(strings.Fields(line), func(word string) bool { return len(word) > maxTextWidth })
+		isTableRow := strings.Contains(sentence, "  ")
+		if sentence == "" || hasLongWord || isTableRow || strings.HasPrefix(line, verbatimIndent) {
+			out = append(out, line)
+			continue
+		}
+		out = append(out, s.wrap(strings.TrimSuffix(line, sentence), s.commands.SplitEndingWith(sentence, commands...))...)
+	}
+	return strings.Join(out, "\n")
+}
+
+func (s screen) wrap(prefix string, spans []prose.Span) []string {
+	if s.width > 0 {
+		return prose.Wrap(prefix, spans, min(s.width, maxTextWidth))
+	}
+	var line strings.Builder
+	for _, span := range spans {
+		line.WriteString(span.Text)
+	}
+	return []string{prefix + line.String()}
+}
+
+// labeled returns the lines of a sentence that follows a label. It offers no command, because it may quote a user.
+func (s screen) labeled(label, sentence string) []string {
+	return s.wrap(label, []prose.Span{{Text: api.Printable(sentence)}})
+}
+
+// remedy returns the lines for one line of a status's to-do list.
+func (s screen) remedy(status api.Status, line string) []string {
+	spans := s.commands.WithMembers(status.Members).SplitAdvice(status, line)
+	for i := range spans {
+		spans[i].Text = api.Printable(spans[i].Text)
+	}
+	return s.wrap(remedyPrefix, spans)
+}
+
+// countRows returns how many rows of the terminal the lines take.
+func (s screen) countRows(lines ...[]string) (rows int) {
+	for _, line := range slices.Concat(lines...) {
+		rows += 1 + max(len([]rune(line))-1, 0)/s.width
+	}
+	return rows
+}
+
+func (s screen) printLines(lines ...[]string) {
+	for _, line := range slices.Concat(lines...) {
+		fmt.Fprintln(s, line)
+	}
+}
+
+// printToDo prints remedies that belong to no status.
+func printToDo(w io.Writer, todo []string) { printRemedies(w, api.Status{ToDo: todo}) }
+
+func printRemedies(w io.Writer, status api.Status) {
+	s := screenOf(w)
+	for _, line := range status.ToDo {
+		s.printLines(s.remedy(status, line))
+	}
+}

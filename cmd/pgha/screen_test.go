@@ -1,0 +1,94 @@
+package main
+
+import (
+	"flag"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"pgha/tests/kit/must"
+)
+
+const screenColumns, screenRows = 80, 24
+
+var updateScreens = flag.Bool("update", false, "rewrite the files in testdata/screens")
+
+// verbatimLineRE matches a command, a token or a URL that stands alone on its line.
+var verbatimLineRE = regexp.MustCompile(`^ +(sudo |PGPASSWORD=\S+ )?(pgha |psql |systemctl |apt-get |chown |postgresql://|restrict,)`)
+
+// onScreen returns what show prints on a terminal of 80 by 24.
+func onScreen(show func(screen)) string {
+	var text strings.Builder
+	show(newScreen(&text, screenColumns, screenRows))
+	return text.String()
+}
+
+// checkScreen compares text with its golden file, and requires that it fits on the terminal together with the next prompt.
+func checkScreen(t *testing.T, name, text string) {
+	t.Helper()
+	rows := 0
+	for line := range strings.SplitSeq(strings.TrimSuffix(text, "\n"), "\n") {
+		columns := len([]rune(line))
+		rows += 1 + max(columns-1, 0)/screenColumns
+		if columns > screenColumns && !verbatimLineRE.MatchString(line) {
+			t.Errorf("%s: the terminal would break this line: %s", name, line)
+		}
+	}
+	if rows >= screenRows {
+		t.Errorf("%s takes %d rows", name, rows)
+	}
+	file := filepath.Join("testdata", "screens", name+".txt")
+	if *updateScreens {
+		must.Succeed(t, os.MkdirAll(filepath.Dir(file), 0o755))
+		must.Succeed(t, os.WriteFile(file, []byte(text), 0o644))
+	}
+	want, err := os.ReadFile(file)
+	must.Succeed(t, err)
+	if diff := cmp.Diff(string(want), text); diff != "" {
+		t.Errorf("%s has changed; if that is right, run go test ./cmd/pgha -update:\n%s", file, diff)
+	}
+}
+
+func TestPipeGetsWholeLines(t *testing.T) {
+	line := strings.Repeat("some words ", 20) + "and then: pgha status"
+	var text strings.Builder
+	printToDo(&text, []string{line})
+	if want := remedyPrefix + line + "\n"; text.String() != want {
+		t.Errorf("got %q, want %q", text.String(), want)
+	}
+}
+
+func TestLinesForCopyingStayWhole(t *testing.T) {
+	for _, line := range []string{
+		`  restrict,command="internal-sftp" ecdsa-sha2-nistp256 ` + strings.Repeat("A", 140) + " pgha",
+		verbatimIndent + strings.Repeat("SELECT 1 UNION ", 10) + "SELECT 1",
+	} {
+		if got := onScreen(func(w screen) { say(w, "%s", line) }); got != line+"\n" {
+			t.Errorf("got %q, want %q", got, line)
+		}
+	}
+}
+
+func TestProgressKeepsRemarks(t *testing.T) {
+	text := onScreen(func(w screen) {
+		p := newProgress()
+		p.screen = w
+		p.beginOneLine(false)
+		for _, step := range []string{"copying: 10%", "warning: slow disk", "copying: 90%", "done"} {
+			p.printf("%s", step)
+		}
+		p.endOneLine()
+	})
+	var visible []string
+	for line := range strings.Lines(text) {
+		_, step, _ := strings.Cut(line[strings.LastIndex(line, "\r")+1:], "s  ")
+		visible = append(visible, step)
+	}
+	if got := strings.Join(visible, ""); got != "warning: slow disk\ndone\n" {
+		t.Errorf("the screen shows %q of %q", got, text)
+	}
+}
