@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/urfave/cli/v2"
@@ -156,7 +157,8 @@ func ownerCommand(req api.DatabaseRequest, hasUser bool) string {
 	if hasUser {
 		return command
 	}
-	return "pgha user create --if-missing " + remedy.Quote(req.Owner) + " && " + command
+	create := "pgha user create --if-missing " + remedy.Quote(req.Owner)
+	return strings.Join([]string{create, command}, " && ")
 }
 
 func warnOfMissingOwner(w io.Writer, database string) {

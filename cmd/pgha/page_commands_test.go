@@ -5,17 +5,17 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/internal/ui/web"
+	"pgha/internal/ui/prose"
 )
 
 func TestPageGetsTheCommandTree(t *testing.T) {
 	tree := pageCommands()
-	find := func(path string) web.Command {
-		found := web.Command{Subcommands: tree}
+	find := func(path string) prose.Command {
+		found := prose.Command{Subcommands: tree}
 		for name := range strings.FieldsSeq(path) {
-			i := slices.IndexFunc(found.Subcommands, func(c web.Command) bool { return c.Name == name })
+			i := slices.IndexFunc(found.Subcommands, func(c prose.Command) bool { return c.Name == name })
 			if i < 0 {
-				return web.Command{}
+				return prose.Command{}
 			}
 			found = found.Subcommands[i]
 		}

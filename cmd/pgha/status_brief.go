@@ -161,13 +161,13 @@ func memberLines(s api.Status) []string {
 	var text strings.Builder
 	t := newTable(&text)
 	for _, m := range s.Members {
-		fmt.Fprintf(t, "\n%s\t%s\t%s", m.Name, m.Addr, api.Printable(describeMember(m)))
+		fmt.Fprintf(t, "\n%s\t%s\t%s", m.Name, m.Addr, api.Printable(describeMember(m, s.Promise.Mode == "sync")))
 	}
 	_ = t.Flush() // a strings.Builder accepts everything
 	return strings.Split(text.String(), "\n")
 }
 
-func describeMember(m api.MemberStatus) string {
+func describeMember(m api.MemberStatus, isSynchronous bool) string {
 	var words []string
 	switch {
 	case m.Role == cluster.RoleWitness:
@@ -184,6 +184,8 @@ func describeMember(m api.MemberStatus) string {
 	case m.Postgres != api.Replica:
 	case m.Sync:
 		words = append(words, "in sync")
+	case isSynchronous && !m.Remote:
+		words = append(words, "not in sync")
 	case m.ReplayLag() >= 0:
 		words = append(words, m.LagText()+" behind")
 	}

@@ -82,7 +82,7 @@ func (f dateFaults) unreachable(members []api.MemberStatus) (out api.Conditions)
 func (f dateFaults) gaps(members []api.MemberStatus) (out api.Conditions) {
 	for _, m := range members {
 		if m.Reachable && !m.Remote && slices.Contains(f.noTLS, m.Name) {
-			message := "the loss of a node is not covered: by its clock, " + m.Name + " rejects the cluster's certificates"
+			message := "no node must fail now: by its clock, " + m.Name + " rejects the cluster's certificates"
 			out = append(out, api.CodeNodeLossUncovered.New(message, "pgha doctor").On(m.Name).ShownAs(message))
 		}
 	}

@@ -33,7 +33,7 @@ func clusterConditions(o observation, f advice.Facts) (out api.Conditions) {
 	out = slices.Concat(out, others, siteConditions(o), topologyConditions(o), mixedVersionsToDo(o.members))
 	if o.paused {
 		c := api.CodeFailoverPaused.New("automatic failover is paused", "pgha resume")
-		out = append(out, c.ShownAs(c.String()+" when you are done"))
+		out = append(out, c.ShownAs(c.Message+"; when you are done: "+c.Remedy))
 	}
 	if r := o.restoring; r != nil {
 		out = append(out, api.CodeRestoreRunning.New(r.What+" has not finished", advice.FinishRestore(*r, o.members).String()))

@@ -49,8 +49,8 @@ func singlePointsOfFailure(o observation, voters int) (gaps api.Conditions) {
 		}
 	}
 	for _, reason := range reasons {
-		const format = "the loss of %s is not covered: %s"
-		line := fmt.Sprintf(format, strings.Join(names[reason], " or "), reason)
+		const format = "%s must not fail now: %s"
+		line := fmt.Sprintf(format, api.AndList(names[reason]), reason)
 		for _, name := range names[reason] {
 			gaps = append(gaps, api.CodeNodeLossUncovered.New(fmt.Sprintf(format, name, reason), "pgha doctor").On(name).ShownAs(line))
 		}

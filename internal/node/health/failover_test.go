@@ -12,7 +12,7 @@ func TestDeficientCandidateDegradesCluster(t *testing.T) {
 	o := healthyObservation()
 	o.members[1].Fails = []string{"cannot open database laden: it has no locale de_DE.utf8", "x"}
 	v := assess(o)
-	if want := "the loss of n1 is not covered: n2 cannot open database laden: it has no locale de_DE.utf8 (and 1 more)"; v.survives ||
+	if want := "n1 must not fail now: n2 cannot open database laden: it has no locale de_DE.utf8 (and 1 more)"; v.survives ||
 		v.health != api.Degraded || v.text != want {
 		t.Errorf("survives: %t, %s: %q, want %q", v.survives, v.health, v.text, want)
 	}

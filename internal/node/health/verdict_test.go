@@ -98,13 +98,13 @@ func TestAssess(t *testing.T) {
 			o.members[0].Reachable, o.members[0].Postgres, o.members[1].Sync = false, "", false
 		}, api.NoLeader, false, "no replica can take over: n2 is not in sync yet", "bring back n1", false},
 		{"replica lost", func(o *observation) { o.members[1].Reachable = false }, api.Degraded, false,
-			"n2 does not answer; the loss of n1 or w is not covered: etcd would lose", "bring back n2", false},
+			"n2 does not answer; n1 and w must not fail now: etcd would lose", "bring back n2", false},
 		{"witness lost", func(o *observation) { o.members[2].Reachable = false }, api.Degraded, false,
-			"w does not answer; the loss of n1 or n2 is not covered: etcd would lose", "bring back w", true},
+			"w does not answer; n1 and n2 must not fail now: etcd would lose", "bring back w", true},
 		{"the witness's etcd is refused", func(o *observation) {
 			o.members[2].EtcdAway, o.reported = api.EtcdStopped, reportedBy(o.members[2].Name, "etcd: no space")
 		}, api.Degraded, false,
-			"etcd on w does not run; the loss of n1 or n2 is not covered: etcd would lose its quorum", "w: etcd: no space", true},
+			"etcd on w does not run; n1 and n2 must not fail now: etcd would lose its quorum", "w: etcd: no space", true},
 		{"the witness's etcd is refused, and the replica lost", func(o *observation) {
 			o.quorum, o.members[1].Reachable = false, false
 			o.members[2].EtcdAway, o.reported = api.EtcdStopped, reportedBy(o.members[2].Name, "etcd: no space")
@@ -118,12 +118,12 @@ func TestAssess(t *testing.T) {
 			"fix the link between this node and etcd's leader", false},
 		{"the replica is cut off from etcd's leader", func(o *observation) {
 			o.members[1].EtcdAway, o.members[1].Sync, o.members[2].EtcdLeader = api.EtcdDeaf, false, true
-		}, api.Degraded, false, "etcd on n2 hears no leader; the loss of n1 or w is not covered",
+		}, api.Degraded, false, "etcd on n2 hears no leader; n1 and w must not fail now",
 			"fix the link between n2 and etcd's leader w", false},
 		{"no HAProxy beside the primary's", func(o *observation) {
 			o.members[1].Children = []api.ChildReport{{Name: api.PartHAProxy, State: "failed"}}
 			o.reported = reportedBy(o.members[1].Name, "haproxy: failed")
-		}, api.Degraded, false, "the loss of n1 is not covered: clients cannot connect through n2", "n2: haproxy: failed", true},
+		}, api.Degraded, false, "n1 must not fail now: clients cannot connect through n2", "n2: haproxy: failed", true},
 		{"replica stopped", func(o *observation) { o.members[1].Postgres = ""; o.members[1].State = "stopped" },
 			api.Degraded, false, "n2 is not a running replica (stopped)", "not running on n2", false},
 		{"replica not in sync", func(o *observation) { o.members[1].Sync = false }, api.Degraded,
@@ -149,13 +149,13 @@ func TestAssess(t *testing.T) {
 		{"async and far", func(o *observation) { o.async = true; o.members[1].Sync = false; o.members[1].LagBytes = 2 << 20 },
 			api.Degraded, false, "lags too far behind (2.0 MB, and 1.0 MB are allowed)", "", true},
 		{"async, close, and no stream", func(o *observation) { o.async, o.members[1].NotStreaming = true, true },
-			api.Degraded, false, "the loss of n1 is not covered: n2 does not stream from n1", "wait until n2 streams", false},
+			api.Degraded, false, "n1 must not fail now: n2 does not stream from n1", "wait until n2 streams", false},
 		{"async, lag unknown", func(o *observation) { o.async = true; o.members[1].LagBytes = -1 },
 			api.Degraded, false, "lags too far", "", true},
 		{"one node", func(o *observation) { o.members = o.members[:1] }, api.Degraded,
 			false, "only etcd voter", "add a second data node", false},
 		{"two nodes, no witness", func(o *observation) { o.members = o.members[:2]; o.members[1].Etcd = api.EtcdLearner },
-			api.Degraded, false, "the loss of n1 is not covered: it is the only etcd voter",
+			api.Degraded, false, "n1 must not fail now: it is the only etcd voter",
 			"add a witness (pgha token create --witness)", true},
 		{"a data node is missing", func(o *observation) { o.members = []api.MemberStatus{o.members[0], o.members[2]} },
 			api.Degraded, false, "lose its quorum", "add a second data node: pgha token create", false},
@@ -176,9 +176,9 @@ func TestAssess(t *testing.T) {
 			"n1 is no longer a member, and the other nodes have the data from before the restore: pgha restore undo", false},
 		{"two voters", func(o *observation) { o.members = o.members[:2] }, api.Degraded, false, "lose its quorum", "2 voters", true},
 		{"the primary has lost a part", func(o *observation) { o.members[0].DataDir = broken }, api.Degraded, false,
-			"the loss of n2 is not covered: the data directory of the primary n1 is broken", "move it back", false},
+			"n2 must not fail now: the data directory of the primary n1 is broken", "move it back", false},
 		{"the replica has lost a part", func(o *observation) { o.members[1].DataDir = broken }, api.Degraded, false,
-			"the loss of n1 is not covered: n2 has damaged data", "pgha reinit n2", false},
+			"n1 must not fail now: n2 has damaged data", "pgha reinit n2", false},
 		{"databases nobody has looked at", func(o *observation) { o.members[1].Unseen = 7 }, api.Degraded, true, "needs attention",
 			"wait: checking the extensions and locales of 7 databases on n2", true},
 		{"a database that never answers", func(o *observation) { o.members[1].Silent = []string{"big"} },
@@ -285,7 +285,7 @@ func TestTwoNodesSurviveLossOfLearner(t *testing.T) {
 	o := healthyObservation()
 	o.members = o.members[:2]
 	o.members[1].Etcd = api.EtcdLearner
-	if v := assess(o); strings.Contains(v.text, "loss of n2") {
+	if v := assess(o); strings.Contains(v.text, "n2 must not fail") {
 		t.Errorf("the loss of the learner's node is survivable, but: %s", v.text)
 	}
 }

@@ -13,7 +13,7 @@ const commandIndent = "  "
 // match. A command that the sentence offers stands alone on its line, and is left for the terminal to break, so that it can be pasted.
 func Wrap(prefix string, spans []Span, width int) []string {
 	p := paragraph{width: width, indent: strings.Repeat(" ", ansi.StringWidth(prefix)), line: prefix}
-	spans = joinPipelines(spans)
+	spans = offerLastAside(joinPipelines(joinSequences(spans)))
 	for i, span := range spans {
 		switch {
 		case !span.Command:
@@ -26,6 +26,19 @@ func Wrap(prefix string, spans []Span, width int) []string {
 	}
 	p.endLine()
 	return p.lines
+}
+
+// joinSequences keeps two commands together that only a semicolon separates, such as a stop and a start.
+func joinSequences(spans []Span) (out []Span) {
+	for _, span := range spans {
+		last := len(out) - 1
+		if span.Command && last > 0 && out[last].Text == "; " && out[last-1].Command {
+			span.Text = out[last-1].Text + "; " + span.Text
+			out = out[:last-1]
+		}
+		out = append(out, span)
+	}
+	return out
 }
 
 // joinPipelines extends a command that goes on with a shell's operator to the end of its clause.
@@ -43,6 +56,19 @@ func joinPipelines(spans []Span) []Span {
 		return append(spans[:i:i], Span{Text: command, Command: true}, Span{Text: strings.TrimPrefix(rest.String(), command)})
 	}
 	return spans
+}
+
+// offerLastAside puts a colon before a command that ends the sentence in parentheses.
+func offerLastAside(spans []Span) []Span {
+	n := len(spans)
+	if n < 3 || spans[n-1].Text != ")" || !spans[n-2].Command {
+		return spans
+	}
+	before, isAside := strings.CutSuffix(spans[n-3].Text, " (")
+	if !isAside {
+		return spans
+	}
+	return append(spans[:n-3:n-3], Span{Text: before + ": "}, spans[n-2])
 }
 
 // isOffered tells a command to run now, which follows a colon and ends its clause, from one that the sentence only mentions.

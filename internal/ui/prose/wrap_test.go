@@ -18,8 +18,10 @@ func TestWrap(t *testing.T) {
 		"one two three four five six seven":           "-> one two three four five\n   six seven",
 		"ask another node with pgha status first":     "-> ask another node with\n   pgha status first",
 		"on n2: pgha status; if it lasts: pgha reset": "-> on n2:\n     pgha status\n   if it lasts:\n     pgha reset",
-		"pgha reset":                 "-> run:\n     pgha reset",
-		"pgha reset deletes nothing": "-> pgha reset deletes\n   nothing",
+		"pgha reset": "-> run:\n     pgha reset",
+		"on n1: pgha reset; pgha status, which waits":   "-> on n1:\n     pgha reset; pgha status\n   which waits",
+		"ask there (pgha status)":                       "-> ask there:\n     pgha status",
+		"pgha reset deletes nothing":                    "-> pgha reset deletes\n   nothing",
 		"there: pgha reset && pgha join TOKEN; or wait": "-> there:\n     pgha reset && pgha join TOKEN\n   or wait",
 		"end it: pgha psql -c 'SELECT 1; SELECT  2, 3'": "-> end it:\n     pgha psql -c 'SELECT 1; SELECT  2, 3'",
 	} {

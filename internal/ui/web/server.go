@@ -128,7 +128,7 @@ func (s *Server) loadAssets(fsys fs.FS) error {
 		"add":   func(a, b int) int { return a + b },
 		"half":  func(a int) int { return a / 2 },
 		"join":  strings.Join,
-		"spans": s.commands.split,
+		"spans": s.commands.Split,
 	}
 	for _, name := range pages {
 		t, err := template.New("layout.html").Funcs(funcs).ParseFS(fsys, path.Join(path.Dir(name), "layout.html"), name)

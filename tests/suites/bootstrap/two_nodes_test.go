@@ -102,7 +102,7 @@ func (g *growingCluster) threeNodesLedBy(primary string) func(testEnv) {
 	}
 }
 
-// checkTwoNodeStatus checks that status on host warns that, without a witness, the loss of n1 is not covered.
+// checkTwoNodeStatus checks that status on host warns that, without a witness, n1 must not fail now.
 func checkTwoNodeStatus(e testEnv, host string) {
 	e.t.Helper()
 	s := e.awaitStatus(host, "a replica in sync", func(s api.Status) bool {
@@ -117,7 +117,7 @@ func checkTwoNodeStatus(e testEnv, host string) {
 	e.awaitStatusOutput(host, 1, "DEGRADED: 2 of 3 hosts are set up, so there is no failover yet",
 		"automatic failover is off: add a witness (pgha token create --witness)",
 		"every acknowledged commit is on n1 and n2")
-	if strings.Contains(s.Verdict, "the loss of n2 is not covered") {
+	if strings.Contains(s.Verdict, "n2 must not fail now") {
 		e.t.Errorf("status warns of the loss of n2, which changes nothing: %s", s.Verdict)
 	}
 }
