@@ -70,7 +70,10 @@ func (s *Scanner) LoadCatalog(ctx context.Context, conn *pgx.Conn) error {
 		s.objects[id], s.files[[2]uint32{id.database, file}] = o, id.catalog
 		return nil
 	})
-	return err
+	if err != nil || s.filter == "" {
+		return err
+	}
+	return s.loadTables(ctx, conn)
 }
 
 // catalogOf returns the catalog that a block belongs to, or 0.

@@ -1,4 +1,4 @@
-// Package drops finds DROP TABLE, DROP DATABASE and TRUNCATE in WAL files.
+// Package drops finds DROP TABLE, DROP DATABASE and TRUNCATE in WAL files, and the transactions that updated or deleted the most rows.
 //
 // The WAL has the exact commit time and needs no preparation, whereas log_statement would also log passwords.
 // pg_waldump prints no names, so this package follows the rows of pg_class, pg_namespace and pg_database itself.

@@ -64,13 +64,19 @@ type Scanner struct {
 	marked     []uint32
 	validUntil map[uint32]moment
 	found      []change
+	rows       rowCounter
 }
 
 // NewScanner looks for drops since a time, whose database or "schema.table" contains the filter in any letter case.
+// With a filter, it also counts the changed rows of these tables.
 func NewScanner(major int, since time.Time, filter string) *Scanner {
 	return &Scanner{
 		major: major, since: since, filter: strings.ToLower(filter), files: map[[2]uint32]uint32{}, objects: map[objectID]object{},
 		pages: map[pageID]map[int]row{}, uncommitted: map[uint32][]change{}, validUntil: map[uint32]moment{},
+		rows: rowCounter{
+			tables: &tableFiles{tables: map[tableID]table{}, owners: map[fileID]uint32{}},
+			open:   map[uint32]map[fileID]rowCount{}, largest: map[subject][]*tally{},
+		},
 	}
 }
 
@@ -131,6 +137,8 @@ func (s *Scanner) apply(r record) {
 		}
 	case len(r.blocks) > 0 && s.catalogOf(r.blocks[0]) != 0:
 		s.applyToCatalog(r, r.blocks[0])
+	case len(r.blocks) > 0 && s.filter != "":
+		s.rows.count(r)
 	}
 }
 
@@ -151,6 +159,9 @@ func (s *Scanner) applyToCatalog(r record, b block) {
 			page[item] = newRow(b.data, old, at(r.main, 7).u8())
 		}
 		oldClass, newClass := old.class(s.major), page[item].class(s.major)
+		if catalog == pgClass {
+			s.learnFormerFile(b.database, old)
+		}
 		if catalog == pgClass && oldClass.table && newClass.table && oldClass.rewrites == 0 &&
 			oldClass.file != newClass.file && oldClass.tablespace == newClass.tablespace {
 			s.recordChange(r,
@@ -198,6 +209,7 @@ func (s *Scanner) applyDelete(r record, id objectID, old row) {
 	case c.rewrites != 0:
 		s.recordChange(r, change{statement: rewrite, oid: c.rewrites})
 	case c.table:
+		s.learnFormerFile(id.database, old)
 		s.recordChange(r, change{object: object{old.name(), c.schema}, statement: DropTable, database: id.database})
 	}
 }
@@ -215,13 +227,16 @@ func (s *Scanner) endTransaction(r record, committed bool) {
 	}
 	s.marked = nil
 	var changes []change
-	for _, xid := range s.transactions(r) {
+	xids := s.transactions(r)
+	defer s.rows.forget(xids)
+	for _, xid := range xids {
 		changes = append(changes, s.uncommitted[xid]...)
 		delete(s.uncommitted, xid)
 	}
 	if !committed || s.newest.Before(s.since) { // a slow clock may date a later drop before the period
 		return
 	}
+	s.rows.commit(xids, before)
 	for _, c := range slices.Compact(slices.Clone(changes)) {
 		if c.oid != 0 && slices.Contains(changes, change{statement: rewrite, oid: c.oid}) {
 			continue

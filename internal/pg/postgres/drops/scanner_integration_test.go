@@ -18,8 +18,12 @@ import (
 	"pgha/tests/kit/pgserver"
 )
 
-// scan runs the commands after a checkpoint, and reads only their WAL.
 func scan(t *testing.T, server *pgserver.Server, since time.Time, filter string, commands ...string) []Drop {
+	return readWALOf(t, server, since, filter, commands...).Drops()
+}
+
+// readWALOf runs the commands after a checkpoint, and reads only their WAL.
+func readWALOf(t *testing.T, server *pgserver.Server, since time.Time, filter string, commands ...string) *Scanner {
 	const switchWAL = "SELECT pg_walfile_name(pg_switch_wal())"
 	previous := server.SQL(t, "postgres", "CHECKPOINT", switchWAL)
 	server.SQL(t, "postgres", commands...)
@@ -40,7 +44,7 @@ func scan(t *testing.T, server *pgserver.Server, since time.Time, filter string,
 			must.Succeed(t, s.Read(bytes.NewReader(data)))
 		}
 	}
-	return s.Drops()
+	return s
 }
 
 func TestScanner(t *testing.T) {
@@ -76,6 +80,7 @@ func TestScanner(t *testing.T) {
 			}
 		})
 	}
+	t.Run("changed rows", func(t *testing.T) { testRowChanges(t, server) })
 	t.Run("time", func(t *testing.T) {
 		found := scan(t, server, time.Time{}, "", "CREATE TABLE u ()", "DROP TABLE u")
 		want := server.SQL(t, "postgres", "SELECT (extract(epoch FROM timestamp) * 1e6)::bigint - 1 FROM pg_last_committed_xact()")
@@ -86,4 +91,52 @@ func TestScanner(t *testing.T) {
 			t.Errorf("drops before the start: %v", found)
 		}
 	})
+}
+
+func testRowChanges(t *testing.T, server *pgserver.Server) {
+	const tables = `DROP TABLE IF EXISTS orders, orders_log, sales;
+		CREATE TABLE orders (id int PRIMARY KEY, n int, note text) WITH (fillfactor = 40);
+		ALTER TABLE orders ALTER note SET STORAGE EXTERNAL;
+		INSERT INTO orders SELECT i, 0, repeat('x', 9000 * (i = 1)::int) FROM generate_series(1, 100) i;
+		CREATE TABLE orders_log AS TABLE orders;
+		CREATE TABLE sales (id int) PARTITION BY RANGE (id);
+		CREATE TABLE low PARTITION OF sales FOR VALUES FROM (0) TO (50);
+		CREATE TABLE high PARTITION OF sales DEFAULT;
+		INSERT INTO sales SELECT id FROM orders`
+	for _, c := range []struct{ name, filter, commands, want string }{
+		{"largest first", "orders", "DELETE FROM orders WHERE id < 4; UPDATE orders SET n = 1", "orders 97 0, orders 0 3"},
+		{"indexed column", "ORDERS", "UPDATE orders SET id = -id", "orders 100 0"},
+		{"whole name", "orders", "DELETE FROM orders_log; DELETE FROM orders WHERE id = 1", "orders 0 1"},
+		{"part of a name", "order", "DELETE FROM orders_log; DELETE FROM orders WHERE id = 1", "orders_log 0 100, orders 0 1"},
+		{"no name", "", "DELETE FROM orders", ""},
+		{"locks and inserts", "orders", "SELECT FROM orders FOR UPDATE; INSERT INTO orders VALUES (0)", ""},
+		{"rollback", "orders", "BEGIN; DELETE FROM orders; ROLLBACK", ""},
+		{"subtransactions", "orders", "BEGIN; SAVEPOINT a; DELETE FROM orders; ROLLBACK TO a; UPDATE orders SET n = 1 WHERE id < 6;" +
+			"SAVEPOINT b; DELETE FROM orders WHERE id > 98; RELEASE a; COMMIT", "orders 5 2"},
+		{"prepared", "orders", "BEGIN; DELETE FROM orders; PREPARE TRANSACTION 'p'; COMMIT PREPARED 'p'", "orders 0 100"},
+		{"partitions", "sales", "UPDATE sales SET id = id + 10", "sales 100 0"},
+		{"one partition", "low", "DELETE FROM sales", "low 0 49"},
+		{"rewritten", "orders", "DELETE FROM orders WHERE id > 10; VACUUM FULL orders; UPDATE orders SET n = 1; VACUUM FULL orders",
+			"orders 0 90, orders 10 0"},
+		{"rewritten partition", "sales", "DELETE FROM sales; VACUUM FULL low", "sales 0 100"},
+		{"dropped later", "orders", "DELETE FROM orders; DELETE FROM sales; DROP TABLE orders, sales", "orders 0 100"},
+	} {
+		server.SQL(t, "postgres", tables)
+		changes, complete := readWALOf(t, server, time.Time{}, c.filter, strings.Split(c.commands, ";")...).RowChanges()
+		var got []string
+		for _, r := range changes {
+			got = append(got, fmt.Sprintf("%s %d %d", r.Table, r.Updated, r.Deleted))
+		}
+		if strings.Join(got, ", ") != c.want || !complete {
+			t.Errorf("%s: got %q (complete: %t), want %q", c.name, got, complete, c.want)
+		}
+	}
+	server.SQL(t, "postgres", tables)
+	changes, _ := readWALOf(t, server, time.Time{}, "orders", `DO 'BEGIN FOR i IN 1..100 LOOP
+		BEGIN UPDATE public.orders SET n = 1 WHERE id = i; EXCEPTION WHEN OTHERS THEN END; END LOOP; END'`).RowChanges()
+	want := server.SQL(t, "postgres", `SELECT min(xmin::text::int8) || '-' || max(xmin::text::int8),
+		(SELECT (extract(epoch FROM timestamp) * 1e6)::bigint - 1 FROM pg_last_committed_xact()) FROM orders`)
+	if len(changes) != 1 || fmt.Sprint(changes[0].UpdatedBy, "|", changes[0].Before.UnixMicro()) != want {
+		t.Errorf("got %+v, want the IDs and the time %s", changes, want)
+	}
 }

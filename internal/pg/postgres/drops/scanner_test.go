@@ -16,7 +16,7 @@ func TestArbitraryInput(t *testing.T) {
 		}
 		return data
 	}
-	pages, records := NewScanner(15, time.Time{}, ""), NewScanner(18, time.Time{}, "")
+	pages, records := NewScanner(15, time.Time{}, ""), NewScanner(18, time.Time{}, "t")
 	for range 2000 {
 		pages.readPage(noise(pageSize))
 		records.apply(decode(noise(random.IntN(300)), 14+random.IntN(5)))
