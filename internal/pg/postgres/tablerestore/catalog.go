@@ -76,15 +76,19 @@ func (r Request) find(ctx context.Context) (found table, database string, err er
 	return found, database, err
 }
 
-// findIn accepts a name both in SQL syntax and literally.
 func (r Request) findIn(ctx context.Context, database string) ([]table, error) {
 	conn, err := r.Source.open(ctx, database)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = conn.Close(ctx) }()
+	return findNamed(ctx, conn, r.Table)
+}
+
+// findNamed accepts a name both in SQL syntax and literally.
+func findNamed(ctx context.Context, conn *pgx.Conn, name string) ([]table, error) {
 	var parsed []string
-	switch err := conn.QueryRow(ctx, "SELECT parse_ident($1)", r.Table).Scan(&parsed); {
+	switch err := conn.QueryRow(ctx, "SELECT parse_ident($1)", name).Scan(&parsed); {
 	case sqlState(err) == "22P05": // the database's encoding cannot represent the name
 		return nil, nil
 	case err != nil && sqlState(err) != "22023": // not SQL syntax
@@ -95,8 +99,8 @@ func (r Request) findIn(ctx context.Context, database string) ([]table, error) {
 		FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
 		WHERE relkind IN ('r', 'p') AND nspname !~ '^(pg_|information_schema$)'
 		AND ($1::text = nspname || '.' || relname OR $2::text[] = ARRAY[nspname, relname]::text[]
-			OR ($1 = relname::text OR $2 = ARRAY[relname::text]) AND nspname !~ '^restored_\d{8}_\d{6}$')
-		ORDER BY 2`, r.Table, parsed)
+			OR ($1 = relname::text OR $2 = ARRAY[relname::text]) AND nspname !~ $3)
+		ORDER BY 2`, name, parsed, schemaPattern)
 }
 
 // withTree defines tree as the table $1 with its partitions and inheritance children.

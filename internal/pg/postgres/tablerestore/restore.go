@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -33,6 +34,14 @@ type Request struct {
 // SchemaFor returns the name of the schema for rows restored to the given time.
 func SchemaFor(at time.Time) string { return "restored_" + at.UTC().Format("20060102_150405") }
 
+// schemaPattern matches the names of [SchemaFor], in Go and in SQL.
+const schemaPattern = `^restored_\d{8}_\d{6}$`
+
+var schemaRE = regexp.MustCompile(schemaPattern)
+
+// IsSchemaOfCopies reports whether [SchemaFor] can have made a name.
+func IsSchemaOfCopies(name string) bool { return schemaRE.MatchString(name) }
+
 // Result describes a restored table. The names of tables are quoted for SQL.
 type Result struct {
 	Database string `json:"database"`
@@ -47,6 +56,8 @@ type Result struct {
 	Publications []string `json:"publications,omitempty"`
 	// LeftOutSQL is a psql script that creates the objects of LeftOut. It is empty if it would exceed 512 kB.
 	LeftOutSQL string `json:"left_out_sql,omitempty"`
+	// Undo is set if Into differs from Table.
+	Undo Undo `json:"undo,omitzero"`
 }
 
 // Omitted is an object that was not restored.
@@ -159,6 +170,10 @@ func (j *job) plan(ctx context.Context) (s selection, err error) {
 	if j.usesSeparateTable() {
 		j.result.Into = j.Schema + "." + j.table.Bare
 		j.relations = []string{j.result.Into}
+		j.result.Undo, err = j.planUndo(ctx)
+		if err != nil {
+			return s, err
+		}
 	}
 	j.entries, err = j.dumpSchema(ctx)
 	if err != nil {
@@ -285,7 +300,7 @@ func (j *job) createSeparate(ctx context.Context) error {
 	err = j.exec(ctx, fmt.Sprintf(`CREATE SCHEMA IF NOT EXISTS %[1]s; GRANT USAGE ON SCHEMA %[1]s TO %[2]s;
 		CREATE TABLE %[3]s (%[4]s); ALTER TABLE %[3]s OWNER TO %[2]s`, j.Schema, j.table.Owner, j.result.Into, columns))
 	if sqlState(err) == "42P07" {
-		return fmt.Errorf("%s exists from an earlier restore: use, rename or drop that table", j.result.Into)
+		return errRestoredEarlier(j.result.Into)
 	}
 	return err
 }

@@ -141,6 +141,7 @@ func TestRestore(t *testing.T) {
 				s.SQL(t, "live", `SET ROLE "o'wner\"`, "TABLE old.orders ORDER BY id"))
 		})
 	}
+	t.Run("undo", func(t *testing.T) { testUndo(t, s) })
 	t.Run("a failure changes nothing", func(t *testing.T) {
 		s.damage(t, "DROP TABLE odd, "+orders+`; ALTER TYPE "s ""q\".state RENAME VALUE 'new' TO 'open';
 			CREATE FUNCTION add_row() RETURNS event_trigger LANGUAGE plpgsql
