@@ -12,6 +12,8 @@ type Plan struct {
 	Steps   []string `json:"steps"`             // full sentences; empty if there is nothing to do
 	Clients string   `json:"clients,omitempty"` // impact on clients; "" = none
 	Warning string   `json:"warning,omitempty"` // risk to consider
+	// Details are sentences that --verbose adds to Steps, such as rules that affect nothing in this cluster.
+	Details []string `json:"details,omitempty"`
 	// Running is the ID of an operation that already does the same. The request would only follow or resume it.
 	Running string `json:"running,omitempty"`
 }

@@ -22,7 +22,7 @@ type RestoredTable struct {
 	To string `json:"to"`
 }
 
-// DropsRequest asks when tables and databases were dropped or truncated.
+// DropsRequest asks when tables and databases were dropped or truncated, and with a name, when most of their rows changed.
 type DropsRequest struct {
 	Since string `json:"since"`          // a time, as for a restore
 	Name  string `json:"name,omitempty"` // a part of the name
@@ -32,6 +32,8 @@ type DropsRequest struct {
 type Drops struct {
 	Since time.Time    `json:"since"`
 	Drops []drops.Drop `json:"drops"`
+	// Changes are the transactions that updated or deleted the most rows, the largest first. They are searched only for a name.
+	Changes []drops.RowChange `json:"changes,omitempty"`
 	// NoPrimary means that no catalog could be read. A database or a schema that the WAL does not name is then shown by its OID.
 	NoPrimary bool `json:"no_primary,omitzero"`
 }

@@ -55,7 +55,15 @@ func showPlan[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
 
 // printDryRun prints p as the result of a dry run.
 func printDryRun(c *cli.Context, p api.Plan) error {
-	return outputResult(c, p, "%s%s\n", p, dryRunNotice)
+	return outputResult(c, p, "%s%s\n", formatPlan(c, p), dryRunNotice)
+}
+
+// formatPlan includes the plan's details only with --verbose.
+func formatPlan(c *cli.Context, p api.Plan) string {
+	if isVerbose(c) {
+		p.Steps = slices.Concat(p.Steps, p.Details)
+	}
+	return p.String()
 }
 
 // canSkipPrompt reports whether --yes or --dry-run makes confirmation unnecessary.
@@ -92,7 +100,7 @@ func confirmPlan[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error 
 	if err != nil {
 		return err
 	}
-	return confirm(c.Context, false, p.String()+"Continue?")
+	return confirm(c.Context, false, formatPlan(c, p)+"Continue?")
 }
 
 // errDryRunUnsupported means that the daemon is too old to return a plan.

@@ -29,20 +29,24 @@ var discardFlag = &cli.BoolFlag{Name: "discard", Usage: "overwrite the current d
 var requestIDFlag = &cli.StringFlag{Name: "request-id",
 	Usage: "for scripts: a retry with the same `ID` follows or resumes this restore, and does nothing once it has finished"}
 
+// errTransactionWithoutTable keeps a command that means one transaction from restoring the whole cluster.
+var errTransactionWithoutTable = errors.New("--transaction needs --table: use the command that pgha restore find NAME prints")
+
 func restoreCommand() *cli.Command {
 	return &cli.Command{
 		Name: "restore", Usage: "restore a table, a read-only copy or the whole cluster to an earlier time",
 		Description: "pgha restore --to \"2026-12-21 14:02:59+00\" --beside restores a temporary read-only copy on the replica's host,\n" +
 			"which you can query with pgha psql --beside. The live database keeps running.\n" +
 			"With --table one table is restored. If it still exists, the old rows go into a separate schema.\n" +
+			"Without --to, --table finds when the table was dropped or truncated in the last two hours.\n" +
 			"With --dropped-database one database is created again.\n" +
 			"Otherwise the whole cluster is restored, discarding later writes. pgha restore undo reverts that.\n" +
 			"Times need a zone, such as 14:02+01 or \"2026-12-21 14:02:59 UTC\"; or use \"10 min ago\", latest, or point:NAME.\n" +
 			"If a wrong clock makes a time ambiguous, pgha offers positions such as lsn:0/3000148@2.",
-		UsageText: "pgha restore --to 14:02+01 --beside   # a read-only copy\n" +
+		UsageText: "pgha restore --table orders   # after a DROP or TRUNCATE\n" +
+			"pgha restore find orders   # after a wrong UPDATE or DELETE\n" +
+			"pgha restore --to 14:02+01 --beside   # a read-only copy\n" +
 			"pgha psql --beside\n" +
-			"pgha restore find   # when was a table dropped?\n" +
-			"pgha restore --to 14:02+01 --table orders   # restore one table\n" +
 			"pgha restore --to 14:02+01   # restore the whole cluster",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "the `TIME` to restore to"},
@@ -50,6 +54,7 @@ func restoreCommand() *cli.Command {
 			&cli.GenericFlag{Name: "table", Value: new(countedString),
 				Usage: "restore only the table `NAME`, such as orders or sales.orders"},
 			&cli.StringFlag{Name: "database", Aliases: []string{"d"}, Usage: "the `DATABASE` of --table, if several have such a table"},
+			transactionFlag,
 			&cli.GenericFlag{Name: "dropped-database", Value: new(countedString), Usage: "restore only the dropped database `NAME`"},
 			discardFlag,
 			&cli.BoolFlag{Name: "offline", Usage: "stop the cluster before the copy, so that it accepts no writes that are then discarded"},
@@ -58,8 +63,10 @@ func restoreCommand() *cli.Command {
 		},
 		Action: func(c *cli.Context) error {
 			switch {
-			case c.String("to") == "":
-				return errors.New("restore needs a target time, for example: pgha restore --to \"2026-12-21 14:02:59+00\" --beside")
+			case c.String("to") == "" && (c.IsSet("to") || !c.IsSet("table") || c.IsSet("dropped-database")):
+				return errors.New("restore needs a target time, such as --to \"10 min ago\". To find the time of a mistake: pgha restore find NAME")
+			case c.IsSet(transactionFlag.Name) && !c.IsSet("table"):
+				return errTransactionWithoutTable
 			case c.Bool("offline") && slices.ContainsFunc([]string{"beside", "table", "dropped-database"}, c.IsSet):
 				return errors.New("only a restore of the whole cluster stops it: leave out --offline")
 			case c.IsSet(requestIDFlag.Name) && slices.ContainsFunc([]string{"beside", "table", "dropped-database"}, c.IsSet):
@@ -80,7 +87,8 @@ func restoreCommand() *cli.Command {
 			case c.Bool("discard"):
 				return errors.New("with --beside nothing is overwritten: leave out --discard")
 			}
-			return performAndPrint(c, api.OpRestoreBeside, api.BesideRequest{To: c.String("to"), Asked: time.Now()}, printSideInstance)
+			return performAndPrint(c, api.OpRestoreBeside, api.BesideRequest{To: c.String("to"), Asked: time.Now()},
+				func(out io.Writer, b api.Beside) { printSideInstance(out, b, isVerbose(c)) })
 		},
 		Subcommands: []*cli.Command{restoreFindCommand(), {
 			Name: "undo", Usage: "undo the last restore of the whole cluster, or an unfinished one",
@@ -88,6 +96,9 @@ func restoreCommand() *cli.Command {
 			Action: func(c *cli.Context) error {
 				if c.IsSet("table") || c.IsSet("database") || c.IsSet("dropped-database") {
 					return errors.New("undo applies to the whole cluster: to undo the restore of a table or a database, drop that table or database")
+				}
+				if c.IsSet(transactionFlag.Name) {
+					return errTransactionWithoutTable
 				}
 				return restoreCluster(c, api.RestoreRequest{Undo: true, Discard: c.Bool("discard")})
 			},
@@ -111,12 +122,12 @@ func restoreDatabase(c *cli.Context) error {
 	return confirmAndPrint(c, api.OpRestoreDatabase, req, nil)
 }
 
-func printSideInstance(out io.Writer, b api.Beside) {
-	fmt.Fprintf(out, "The restored copy is on %s. To read it, as root on a data node:\n  pgha psql --beside -d DATABASE\n", b.Node)
-	if b.To != "latest" { // "latest" would then select a newer state
-		fmt.Fprintf(out, "To restore a table from it:\n  pgha restore --to %s --table TABLE -d DATABASE\n", remedy.Quote(b.To))
+func printSideInstance(out io.Writer, b api.Beside, verbose bool) {
+	fmt.Fprintf(out, "The restored copy is on %s. To read it, as root on a data node:\n    pgha psql --beside -d DATABASE\n", b.Node)
+	if verbose && b.To != "latest" { // "latest" would then select a newer state
+		fmt.Fprintf(out, "To restore a table from it:\n    pgha restore --to %s --table TABLE -d DATABASE\n", remedy.Quote(b.To))
 	}
-	fmt.Fprintln(out, "To remove it:\n  pgha restore drop")
+	fmt.Fprintln(out, "To remove it:\n    pgha restore drop")
 }
 
 // restoreCluster restores the whole cluster after the operator confirms by typing its name.
@@ -130,11 +141,28 @@ func restoreCluster(c *cli.Context, req api.RestoreRequest) error {
 		if err != nil {
 			return err
 		}
-		if err := confirmClusterName(c.Context, p.String(), s.Cluster); err != nil {
+		if err := confirmClusterName(c.Context, formatPlan(c, p), s.Cluster); err != nil {
 			return err
 		}
 	}
-	return performAndShowStatus(c, api.OpRestore, req)
+	restored, raw, err := perform(c, newProgress(), api.OpRestore, req)
+	if err != nil {
+		return err
+	}
+	if !c.Bool("json") {
+		printRestoredCluster(c.App.Writer, restored)
+	}
+	return printOutcome(c, string(api.OpRestore), raw)
+}
+
+func printRestoredCluster(out io.Writer, r api.Restored) {
+	switch {
+	case r.Timeline == 0: // it was rolled back or was done before, as its last step has said
+	case r.To == "":
+		fmt.Fprintln(out, "The cluster is back in its state before the last restore.")
+	default:
+		fmt.Fprintf(out, "The cluster is restored to %s.\n", api.Printable(r.To))
+	}
 }
 
 // execPsqlOnSideInstance connects psql to the restored copy, which may be on another data node.

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
@@ -18,17 +17,62 @@ import (
 	"pgha/internal/pg/postgres/drops"
 )
 
+// transactionFlag only completes a printed command. The daemon never gets it.
+var transactionFlag = &cli.StringFlag{Name: "transaction",
+	Usage: "with --table, the `IDS` of the wrong UPDATE, as pgha restore find prints them"}
+
+var transactionsPattern = regexp.MustCompile(fmt.Sprintf(`^\d{1,10}(-\d{1,10})?(,\d{1,10}(-\d{1,10})?){0,%d}$`, drops.MaxIDRanges-1))
+
 func restoreTable(c *cli.Context) error {
-	if c.Bool("beside") || c.Bool("discard") {
+	transactions := c.String(transactionFlag.Name)
+	switch {
+	case c.Bool("beside") || c.Bool("discard"):
 		return errors.New("--table loads one table into the live database and overwrites nothing: leave out --beside and --discard")
-	}
-	if c.Count("table") > 1 {
+	case c.Count("table") > 1:
 		return errors.New("--table takes one table: run the command once for each")
+	case c.IsSet(transactionFlag.Name) && (!c.IsSet("to") || !transactionsPattern.MatchString(transactions)):
+		return fmt.Errorf("--transaction needs --to, and up to %d IDs or ranges such as 812,815-820: use the command that pgha restore find prints",
+			drops.MaxIDRanges)
 	}
 	req := api.TableRequest{
 		BesideRequest: api.BesideRequest{To: c.String("to"), Asked: time.Now()}, Table: c.String("table"), Database: c.String("database"),
 	}
-	return confirmAndPrint(c, api.OpRestoreTable, req, printRestoredTable)
+	if c.IsSet("to") {
+		return confirmAndPrint(c, api.OpRestoreTable, req, func(out io.Writer, t api.RestoredTable) {
+			tablePrinter{out, t, transactions, isVerbose(c)}.print()
+		})
+	}
+	return restoreDroppedTable(c, req)
+}
+
+// restoreDroppedTable restores a table to the moment before it was dropped or truncated.
+func restoreDroppedTable(c *cli.Context, req api.TableRequest) error {
+	d, err := findDrop(c, req)
+	if err != nil {
+		return err
+	}
+	req.To = formatTarget(d.Before, d.Position)
+	req.Database, req.Table = d.Database, qualifyTable(d.Schema, d.Table)
+	if err := confirmDrop(c, req, d); err != nil {
+		return err
+	}
+	return performAndPrint(c, api.OpRestoreTable, req, func(out io.Writer, t api.RestoredTable) {
+		t.Undo.Update = "" // the mistake was no UPDATE
+		tablePrinter{out: out, table: t, verbose: isVerbose(c)}.print()
+	})
+}
+
+// confirmDrop offers the moment that the search has found.
+func confirmDrop(c *cli.Context, req api.TableRequest, d drops.Drop) error {
+	if canSkipPrompt(c) {
+		fmt.Fprintln(os.Stderr, describeDrop(d))
+		return nil
+	}
+	p, err := fetchPlan(c.Context, api.OpRestoreTable, req)
+	if err != nil {
+		return fmt.Errorf("%s It cannot be restored: %w", describeDrop(d), err)
+	}
+	return confirm(c.Context, false, formatPlan(c, p)+describeDrop(d)+"\nRestore it as it was just before?")
 }
 
 // countedString is the value of a flag for which [cli.Context.Count] works.
@@ -38,87 +82,83 @@ func (s *countedString) Set(value string) error { *s = append(*s, value); return
 func (s *countedString) String() string         { return strings.Join(*s, " ") }
 func (s *countedString) Count() int             { return len(*s) }
 
-func printRestoredTable(out io.Writer, t api.RestoredTable) {
-	line := func(format string, args ...any) { fmt.Fprintln(out, api.Printable(fmt.Sprintf(format, args...))) }
-	line("Restored %d rows as of %s into %s in database %s. The row counts match.", t.Rows, t.To, t.Into, t.Database)
-	if t.InUse != "" {
-		line("%s still exists and was not changed. Copy the rows that you need, then drop %s.", t.InUse, t.Into)
-	}
+// tablePrinter prints the result of a table's restore, and saves its scripts.
+type tablePrinter struct {
+	out          io.Writer
+	table        api.RestoredTable
+	transactions string // of the wrong UPDATE, if known
+	verbose      bool
+}
+
+func (p tablePrinter) line(format string, args ...any) {
+	fmt.Fprintln(p.out, api.Printable(fmt.Sprintf(format, args...)))
+}
+
+func (p tablePrinter) print() {
+	t := p.table
+	p.line("Restored %s as of %s into %s in database %s. The row counts match.", formatRows(t.Rows), t.To, t.Into, t.Database)
 	for _, name := range t.Created {
-		line("Also created: %s", name)
+		p.line("Also created: %s", name)
 	}
 	for _, name := range t.Publications {
-		line("Warning: publication %s sends these rows. Its subscribers may stop until they have an empty table %s.", name, t.Into)
+		p.line("Warning: publication %s sends these rows. Its subscribers may stop until they have an empty table %s.", name, t.Into)
 	}
 	for _, o := range t.LeftOut {
-		line("Left out: %s (%s)", o.Object, o.Reason)
+		p.line("Left out: %s (%s)", o.Object, o.Reason)
 	}
-	if t.LeftOutSQL == "" {
-		return
+	if t.LeftOutSQL != "" {
+		p.line("To create these objects, review and run their script:")
+		p.script("left-out", t.LeftOutSQL, "-1 -v ON_ERROR_STOP=1 ")
 	}
-	file, err := os.CreateTemp("", "pgha-left-out-*.sql")
+	if t.InUse != "" {
+		p.printUndo()
+	}
+}
+
+func (p tablePrinter) printUndo() {
+	t := p.table
+	p.line("%s still exists and was not changed.", t.InUse)
+	if t.Undo.Compare == "" {
+		p.line("There is no SQL that brings the rows back, because %s. Copy the rows that you need.",
+			cmp.Or(t.Undo.Impossible, "a node runs an older pgha"))
+	} else {
+		p.printUndoScripts()
+	}
+	p.line("When you are done, drop the copy:")
+	p.line("    pgha psql -d %s -c %s", remedy.Quote(t.Database), remedy.Quote("DROP TABLE "+t.Into))
+}
+
+func (p tablePrinter) printUndoScripts() {
+	undo := p.table.Undo
+	p.line("To compare it with the copy:")
+	p.script("compare", undo.Compare, "")
+	if undo.Update != "" {
+		p.line("To undo an UPDATE (rows that were changed again since are kept):")
+		p.script("undo-update", undo.Update, "-v transactions="+cmp.Or(p.transactions, "ID")+" ")
+	}
+	if undo.Update != "" && p.transactions == "" {
+		p.line("  Replace ID with the wrong transaction, which the comparison lists.")
+	}
+	p.line("To undo a DELETE or TRUNCATE (rows deleted on purpose since return too):")
+	p.script("undo-delete", undo.Insert, "")
+	p.line("These scripts run the table's triggers and functions as the superuser.")
+}
+
+// script saves SQL in a file and prints the command that runs it. options end with a space.
+func (p tablePrinter) script(name, sql, options string) {
+	file, err := os.CreateTemp("", "pgha-"+name+"-*.sql")
 	if err == nil {
-		_, err = file.WriteString(t.LeftOutSQL)
+		_, err = file.WriteString(sql)
 		err = errors.Join(err, file.Close())
 	}
 	if err != nil {
-		line("The definitions of these objects were not saved: %v", err)
-		return
+		p.line("  The script was not saved (%v). This is its text:", err)
+	} else {
+		p.line("    pgha psql -d %s %s-f %s", remedy.Quote(p.table.Database), options, remedy.Quote(file.Name()))
 	}
-	line("To create these objects, review and run their script:")
-	line("  pgha psql -d %s -1 -v ON_ERROR_STOP=1 -f %s", remedy.Quote(t.Database), remedy.Quote(file.Name()))
-}
-
-func restoreFindCommand() *cli.Command {
-	return &cli.Command{
-		Name: "find", ArgsUsage: "[NAME]", Usage: "list when tables and databases were dropped or truncated, with the time for --to",
-		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "since", Value: "2 hours ago", Usage: "read the WAL archived since this `TIME`"},
-			timeoutFlag, jsonFlag, dryRunFlag,
-		},
-		Action: func(c *cli.Context) error {
-			if c.NArg() > 1 {
-				return errors.New("restore find takes one NAME: put a name or a time with spaces in quotes")
-			}
-			return performAndPrint(c, api.OpRestoreFind, api.DropsRequest{Since: c.String("since"), Name: c.Args().First()}, printDrops)
-		},
-	}
-}
-
-func printDrops(out io.Writer, found api.Drops) {
-	const layout = "2006-01-02 15:04:05.000000-07"
-	if len(found.Drops) == 0 {
-		fmt.Fprintf(out, "The archived WAL has no matching DROP or TRUNCATE since %s. To look further back, add --since \"2 days ago\".\n",
-			found.Since.Format("2006-01-02 15:04:05-07"))
-		fmt.Fprintln(out, "DELETE and UPDATE are not listed. To undo one, restore the table to a time before it: pgha help restore-table")
-		return
-	}
-	w := newTable(out)
-	fmt.Fprintln(w, "RESTORE TO\tSTATEMENT\tDATABASE\tTABLE")
-	var command string
-	for _, d := range found.Drops {
-		to, table := cmp.Or(d.Position, d.Before.Format(layout)), ""
-		command = fmt.Sprintf("pgha restore --to %q --beside", to)
-		if d.Table != "" {
-			table = quoteIdentifier(d.Schema) + "." + quoteIdentifier(d.Table)
+	if err != nil || p.verbose {
+		for line := range strings.Lines(sql) {
+			p.line("      %s", strings.TrimSuffix(line, "\n"))
 		}
-		if table != "" && !found.NoPrimary { // --table needs a primary
-			command = fmt.Sprintf("pgha restore --to %q --table %s -d %s", to, remedy.Quote(table), remedy.Quote(d.Database))
-		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", to, d.Statement, api.Printable(d.Database), api.Printable(table))
 	}
-	_ = w.Flush() // write errors are ignored, as for Println
-	if len(found.Drops) == drops.MaxDrops {
-		fmt.Fprintf(out, "Only the newest %d are listed: give a name to find older ones.\n", drops.MaxDrops)
-	}
-	fmt.Fprintf(out, "\nTo restore the last one:\n  %s\n", api.Printable(command))
-}
-
-var plainIdentifierPattern = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
-
-func quoteIdentifier(name string) string {
-	if plainIdentifierPattern.MatchString(name) {
-		return name
-	}
-	return pgx.Identifier{name}.Sanitize()
 }

@@ -16,6 +16,12 @@ func TestRestoreTableFlags(t *testing.T) {
 		"--dropped-database a undo":                 "drop that table or database",
 		"--to latest --table a --request-id job":    "leave out --request-id",
 		"--to latest --request-id=":                 "--request-id is empty",
+		"--table=":                                  "needs the name of a table",
+		"--table a --to=":                           "needs a target time",
+		"--table a --transaction 5":                 "--transaction needs --to",
+		"--table a --to latest --transaction 5;x":   "such as 812",
+		"--to latest --transaction 5":               "--transaction needs --table",
+		"--transaction 5 undo":                      "--transaction needs --table",
 		"--table a undo":                            "drop that table",
 	} {
 		err := newApp().RunContext(t.Context(), strings.Fields("pgha restore --dry-run "+args))

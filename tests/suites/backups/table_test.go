@@ -4,6 +4,7 @@ package backups
 
 import (
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -29,7 +30,8 @@ func TestRestoreTable(t *testing.T) {
 
 		found := r.MustRun(t, replica, "restore", "find", "orders")
 		r.runLastLine(t, primary, found, "--dry-run")
-		restored := r.runLastLine(t, primary, found, "--yes")
+		database := found[strings.LastIndex(found, " -d "):] // another test drops orders in its own database
+		restored := r.runLastLine(t, primary, "\n    pgha restore --table orders"+database, "--yes")
 		for _, want := range []string{"Also created: type", "Left out: view", "Left out: publication"} {
 			if !strings.Contains(restored, want) {
 				t.Errorf("the output lacks %q", want)
@@ -43,7 +45,9 @@ func TestRestoreTable(t *testing.T) {
 	r.Scenario(t, "a truncated table from the user's copy", func(t *testing.T) {
 		primary := r.AwaitHealthy(t).Leader
 		r.Query(t, primary, "CREATE TABLE notes AS SELECT generate_series(1, 100) id")
-		r.Query(t, primary, "TRUNCATE notes; INSERT INTO notes VALUES (7)")
+		r.Query(t, primary, "CREATE TABLE tariffs (id int PRIMARY KEY, cents int); INSERT INTO tariffs SELECT id, id FROM notes")
+		r.Query(t, primary, "TRUNCATE notes; INSERT INTO notes VALUES (7); UPDATE tariffs SET cents = 0")
+		r.Query(t, primary, "UPDATE tariffs SET cents = 1001 WHERE id = 1; INSERT INTO tariffs VALUES (101, 10000)")
 		var found api.Drops
 		clustertest.Decode(t, r.MustRun(t, primary, "restore", "find", "public.notes", "--json"), &found)
 		if len(found.Drops) != 1 {
@@ -55,6 +59,7 @@ func TestRestoreTable(t *testing.T) {
 		clustertest.Decode(t, r.MustRun(t, primary, "restore", "--to", to, "--table", "notes", "--yes", "--json"), &table)
 		r.CheckData(t, safety.WrongRestoredData, primary, "SELECT sum(id) FROM "+table.Into, "5050")
 		r.CheckData(t, safety.LostCommits, primary, "TABLE notes", "7")
+		r.undoUpdate(t, primary)
 
 		for _, host := range []string{"n1", "n2"} {
 			r.CheckData(t, safety.WrongRestoredData, host, "SELECT sum(id) FROM notes", "5050", "--beside")
@@ -73,11 +78,32 @@ func TestRestoreTable(t *testing.T) {
 	})
 }
 
+// undoUpdate follows the printed commands after the wrong UPDATE of tariffs. The copy of that moment exists already.
+func (r *testRig) undoUpdate(t *testing.T, primary string) {
+	t.Helper()
+	upTo := func(output, word string) string {
+		t.Helper()
+		line := regexp.MustCompile(`(?s)^.*?` + word + `[^\n]*`).FindString(output)
+		if line == "" {
+			t.Fatalf("no %q in:\n%s", word, output)
+		}
+		return line
+	}
+	found := r.MustRun(t, primary, "restore", "find", "tariffs")
+	restored := r.runLastLine(t, primary, upTo(found, "100 rows updated.*?--transaction"), "--yes")
+	t.Log(r.runLastLine(t, primary, upTo(restored, "pgha-compare"), "-X"))
+	r.runLastLine(t, primary, upTo(restored, "pgha-undo-update"), "-X")
+	r.CheckData(t, safety.WrongRestoredData, primary, "SELECT sum(cents) FROM tariffs", "16050")
+	r.runLastLine(t, primary, restored, "-X")
+	r.Query(t, primary, "DROP TABLE tariffs")
+}
+
 // runLastLine pastes the command at the end of pgha's output into a shell.
 func (r *testRig) runLastLine(t *testing.T, host, output, flag string) string {
 	t.Helper()
 	t.Log(output)
-	_, args, _ := strings.Cut(output, "\n  pgha ")
+	commands := strings.Split(output, "\n    pgha ")
+	args := commands[len(commands)-1]
 	// The options disable the short timeouts of the fixture's database.
 	line := `TMPDIR="$1" PGOPTIONS="$2" "$0" ` + strings.TrimSpace(args) + " " + flag
 	out, err := r.Host(host).Run(timeoutCtx(t, waitTimeout), "/bin/sh", "-c", line, bin, t.TempDir(), pgsession.Options(0))

@@ -30,7 +30,7 @@ func OrWarn(ctx context.Context, n *node.Node, leader string, run *ops.Run) {
 		err = On(ctx, n, leader)
 	}
 	if err != nil && ctx.Err() == nil {
-		run.Report("the newest WAL is not in the repository (%v): the last minutes may be missing", err)
+		run.Report("warning: the newest WAL is not in the repository (%v): the last minutes may be missing", err)
 	}
 }
 

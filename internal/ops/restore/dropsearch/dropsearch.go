@@ -55,8 +55,12 @@ func searchStart(n *node.Node, req api.DropsRequest) (time.Time, error) {
 
 func planFind(_ context.Context, n *node.Node, req api.DropsRequest) (api.Plan, error) {
 	since, err := searchStart(n, req)
-	return api.Plan{Title: "Find dropped and truncated tables",
-		Steps: []string{"The WAL archived since " + message.Time(since) + " is read."}}, err
+	p := api.Plan{Title: "Find dropped and truncated tables"}
+	p.Steps = []string{"The WAL archived since " + message.Time(since) + " is read."}
+	if req.Name != "" {
+		p.Title += ", and the largest updates and deletions"
+	}
+	return p, err
 }
 
 func (f *Finder) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req api.DropsRequest) (out api.Drops, err error) {
@@ -86,7 +90,7 @@ func (f *Finder) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req 
 			return out, cluster.Errorf(cluster.CodeUnavailable, "no primary answers, and the search needs the file pg_control, which %s "+
 				"has lost: run it on a node with data, or after pgha restore --to latest", n.Config.Name)
 		}
-		run.Report("no primary answers, so the last minutes may be missing, and databases and schemas may be shown by their OIDs")
+		run.Report("warning: no primary answers, so the last minutes may be missing, and databases and schemas may be shown by their OIDs")
 		n.Log.Info("searching for dropped tables without a primary", "err", absent)
 		out.NoPrimary = true
 		s.checkpointInterval = assumedCheckpointInterval
@@ -106,13 +110,26 @@ func (f *Finder) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req 
 		// The restore check's directory is unused now, and a daemon removes it at startup.
 		err = s.scan(ctx, f.disk.Workspace(worker.CheckName), files)
 	}
-	out.Drops = s.scanner.Drops()
-	if len(out.Drops) > 0 && s.scanner.HasWrongTimes(worker.Now(f.n), locate.MaxDisorder) {
-		run.Report("the primary's clock was wrong or was stepped in that period: restore to the positions, not to the times")
-		timeline := files[slices.Max(slices.Collect(maps.Keys(files)))].Timeline
-		for i, lsn := range s.scanner.Positions() {
-			out.Drops[i].Position = target.Position{LSN: lsn, Timeline: timeline}.String()
-		}
-	}
+	s.collect(&out, files, worker.Now(f.n))
 	return out, claim.Explain(message.AsRefusal(err))
+}
+
+// collect adds what the scanner has found to out.
+func (s *dropSearch) collect(out *api.Drops, files selection.WALFiles, now time.Time) {
+	changes, complete := s.scanner.RowChanges()
+	out.Drops, out.Changes = s.scanner.Drops(), changes
+	if !complete {
+		s.run.Report("warning: there were too many subtransactions or tables to count all changed rows")
+	}
+	if len(out.Drops)+len(out.Changes) == 0 || !s.scanner.HasWrongTimes(now, locate.MaxDisorder) {
+		return
+	}
+	s.run.Report("warning: the primary's clock was wrong or was stepped in that period: restore to the positions, not to the times")
+	timeline := files[slices.Max(slices.Collect(maps.Keys(files)))].Timeline
+	for i, lsn := range s.scanner.Positions() {
+		out.Drops[i].Position = target.Position{LSN: lsn, Timeline: timeline}.String()
+	}
+	for i, change := range out.Changes {
+		out.Changes[i].Position = target.Position{LSN: change.LSN, Timeline: timeline}.String()
+	}
 }

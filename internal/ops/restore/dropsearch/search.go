@@ -88,7 +88,7 @@ func (s *dropSearch) list(ctx context.Context, repositories []selection.Reposito
 		}
 	}
 	if err != nil && len(files) > 0 {
-		s.run.Report("a repository cannot be read, so the list may be incomplete: %s", err)
+		s.run.Report("warning: a repository cannot be read, so the list may be incomplete: %s", err)
 	}
 	if len(files) == 0 {
 		return nil, cmp.Or(err, errors.New("no WAL was archived in that period: see pgha backup"))
@@ -115,14 +115,14 @@ func (s *dropSearch) scan(ctx context.Context, w engine.Workspace, files selecti
 			reported = time.Now()
 		}
 		if i > 0 && position != positions[i-1]+1 {
-			s.run.Report("WAL is missing before %s: the list may be incomplete", f)
+			s.run.Report("warning: WAL is missing before %s: the list may be incomplete", f)
 		}
 		if err := f.Repository.Get(ctx, f.Repo, f.String(), path); err != nil {
 			s.Record(ctx, pgbackrest.EvidenceIn(err)...)
 			if unreadable++; unreadable > maxUnreadableWAL || ctx.Err() != nil {
 				return err
 			}
-			s.run.Report("the WAL file %s cannot be read, so the list may be incomplete: %s", f, err)
+			s.run.Report("warning: the WAL file %s cannot be read, so the list may be incomplete: %s", f, err)
 			continue
 		}
 		file, err := fsx.Open(path)

@@ -61,7 +61,7 @@ func PrimaryInventory(ctx context.Context, n *node.Node, leader string) (inv Inv
 	return inv
 }
 
-// sentence always states the rule, because the restored data can have objects that the present data lacks.
+// sentence states a rule with the objects that it affects.
 func (inv Inventory) sentence(rule string, names []string) string {
 	switch {
 	case len(names) > 0 && inv.Complete:
@@ -81,32 +81,54 @@ const (
 	usersRule         = "Users and privileges are those of the restored time: dropped users and old passwords work again."
 )
 
-// InPlaceLosses returns the plan lines for the state that a restore from the repository does not bring back.
-func (inv Inventory) InPlaceLosses(rewinds bool) []string {
-	lines := []string{inv.sentence(unloggedRule, inv.Unlogged), inv.sentence(slotsRule, inv.Slots)}
-	if rewinds {
-		lines = append(lines, inv.sentence(subscriptionsRule, inv.Subscriptions), usersRule)
+// Losses are the plan lines for the state that a restore does not bring back.
+type Losses struct {
+	Lines []string
+	// Absent has the rules for objects of which the cluster is known to have none. The restored data can still have some.
+	Absent []string
+}
+
+// add adds the line about the objects with these names.
+func (l *Losses) add(inv Inventory, names []string, line string) {
+	if inv.Complete && len(names) == 0 {
+		l.Absent = append(l.Absent, line)
+	} else {
+		l.Lines = append(l.Lines, line)
 	}
-	return lines
+}
+
+func (l *Losses) addRule(inv Inventory, rule string, names []string) {
+	l.add(inv, names, inv.sentence(rule, names))
+}
+
+// InPlaceLosses returns the losses of a restore from the repository.
+func (inv Inventory) InPlaceLosses(rewinds bool) (l Losses) {
+	l.addRule(inv, unloggedRule, inv.Unlogged)
+	l.addRule(inv, slotsRule, inv.Slots)
+	if rewinds {
+		l.addRule(inv, subscriptionsRule, inv.Subscriptions)
+		l.Lines = append(l.Lines, usersRule)
+	}
+	return l
 }
 
 // UndoLosses is InPlaceLosses for an undo that uses the former data on a node.
-func (inv Inventory) UndoLosses(nodeName, exportDir string) []string {
-	return []string{
-		inv.sentence("All unlogged tables will be empty", inv.Unlogged) + fmt.Sprintf(
-			" If the former data was shut down cleanly, its unlogged rows are first saved in %s on %s for you to load.", exportDir, nodeName),
-		inv.sentence("Logical slots created since the restore are lost", inv.Slots),
-		inv.sentence(subscriptionsRule, inv.Subscriptions), usersRule,
-	}
+func (inv Inventory) UndoLosses(nodeName, exportDir string) (l Losses) {
+	l.add(inv, inv.Unlogged, inv.sentence("All unlogged tables will be empty", inv.Unlogged)+fmt.Sprintf(
+		" If the former data was shut down cleanly, its unlogged rows are first saved in %s on %s for you to load.", exportDir, nodeName))
+	l.addRule(inv, "Logical slots created since the restore are lost", inv.Slots)
+	l.addRule(inv, subscriptionsRule, inv.Subscriptions)
+	l.Lines = append(l.Lines, usersRule)
+	return l
 }
 
-// BesideLosses returns the plan lines for the state that a side instance lacks.
-func (inv Inventory) BesideLosses() []string {
-	return []string{
-		inv.sentence(unloggedRule+" in the copy", inv.Unlogged),
-		inv.sentence("Logical slots are not copied", inv.Slots) + " " + inv.sentence("Subscriptions do not run", inv.Subscriptions),
-		"The copy's users and passwords are those of the restored time.",
-	}
+// BesideLosses returns the state that a side instance lacks.
+func (inv Inventory) BesideLosses() (l Losses) {
+	l.addRule(inv, unloggedRule+" in the copy", inv.Unlogged)
+	l.addRule(inv, "Logical slots are not copied", inv.Slots)
+	l.addRule(inv, "Subscriptions do not run", inv.Subscriptions)
+	l.Lines = append(l.Lines, "The copy's users and passwords are those of the restored time.")
+	return l
 }
 
 // FreshHostLosses returns the plan lines for the state that a restore on a fresh host does not bring back.

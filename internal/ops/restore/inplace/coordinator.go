@@ -109,7 +109,7 @@ func (c *coordinator) archivePresentState(ctx context.Context, run *ops.Run, p p
 	if !p.undo && !rewindsBrokenPrimary {
 		return false, errNotArchived(err)
 	}
-	run.Report("the last commits may not be archived: %v", err)
+	run.Report("warning: the last commits may not be archived: %v", err)
 	return false, nil
 }
 

@@ -35,7 +35,8 @@ func (c *coordinator) planInPlace(ctx context.Context, _ *node.Node, req api.Res
 		plan.Steps[0] += " " + lostWrites
 	}
 	inventory := external.PrimaryInventory(ctx, c.n, p.leader)
-	plan.Steps = append(plan.Steps, p.next.losses(inventory, engine.UnloggedExportDir(asidePath(c.n, p.next)))...)
+	losses := p.next.losses(inventory, engine.UnloggedExportDir(asidePath(c.n, p.next)))
+	plan.Steps, plan.Details = append(plan.Steps, losses.Lines...), losses.Absent
 	if unknown := c.unknownPointWarning(ctx, p); unknown != "" {
 		plan.Warning = unknown + ". Also, " + plan.Warning
 	}
@@ -101,7 +102,7 @@ func (p preflight) describeNew(lastCheck *api.RestoreCheck, now time.Time) api.P
 		afterwards = "The replicas follow. Backups are off, so no backup is taken."
 	}
 	warning := message.JoinWarnings(p.nodeResult.Warning,
-		"this affects all clients and all databases. To recover single tables, use --beside")
+		"this affects all clients and all databases. To recover single tables, use --table")
 	if p.leader == "" {
 		warning += ". There is no primary now: the last commits may not be archived"
 	}
@@ -209,10 +210,11 @@ func formatWriteCount(count int64) string {
 }
 
 // losses returns the plan lines for the state that the operation does not bring back. An undo saves unlogged rows in exportDir.
-func (op operation) losses(inv external.Inventory, exportDir string) []string {
-	lines := inv.InPlaceLosses(op.rewinds())
+func (op operation) losses(inv external.Inventory, exportDir string) external.Losses {
+	losses := inv.InPlaceLosses(op.rewinds())
 	if op.resumesFormerData() {
-		lines = inv.UndoLosses(op.Node, exportDir)
+		losses = inv.UndoLosses(op.Node, exportDir)
 	}
-	return append(lines, ops.WALConsumerNotes(inv.PhysicalSlots)...)
+	losses.Lines = append(losses.Lines, ops.WALConsumerNotes(inv.PhysicalSlots)...)
+	return losses
 }

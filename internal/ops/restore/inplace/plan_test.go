@@ -17,7 +17,7 @@ func TestPlansListLosses(t *testing.T) {
 	past := operation{Target: target.Target{At: time.Unix(1, 0)}}
 	const all = "carts warehouse prices passwords"
 	for name, tc := range map[string]struct {
-		lines      []string
+		losses     external.Losses
 		has, lacks string
 	}{
 		"time":             {past.losses(inv, "/saved"), all + " vault", "/saved"},
@@ -26,9 +26,11 @@ func TestPlansListLosses(t *testing.T) {
 		"undo":             {operation{Undo: true}.losses(inv, "/saved"), all + " /saved vault", "No backup"},
 		"undo from backup": {operation{Undo: true, FromRepo: true}.losses(inv, "/saved"), all, "/saved"},
 		"no primary":       {past.losses(external.Inventory{}, ""), "unlogged slots Subscriptions passwords", "none"},
+		"none of them":     {past.losses(external.Inventory{Complete: true}, ""), "passwords", "none"},
+		"only slots":       {past.losses(external.Inventory{Slots: inv.Slots, Complete: true}, ""), "warehouse", "unlogged"},
 		"beside":           {inv.BesideLosses(), all, "lost"},
 	} {
-		plan := strings.Join(tc.lines, "\n")
+		plan := strings.Join(tc.losses.Lines, "\n")
 		for _, want := range strings.Fields(tc.has) {
 			if !strings.Contains(plan, want) || strings.Contains(plan, tc.lacks) {
 				t.Errorf("%s: want %q and no %q in:\n%s", name, want, tc.lacks, plan)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 
 	"pgha/api"
 	"pgha/internal/base/stall"
@@ -40,29 +39,6 @@ func checkTable(ctx context.Context, n *node.Node, req api.TableRequest) (string
 		return "", err
 	}
 	return tablerestore.SchemaFor(cmp.Or(t.At, target.RequestTime(req.Asked))), conn.Close(ctx)
-}
-
-func planTable(ctx context.Context, n *node.Node, req api.TableRequest) (api.Plan, error) {
-	schema, err := checkTable(ctx, n, req)
-	if err != nil {
-		return api.Plan{}, err
-	}
-	c, err := sidecopy.ChooseHost(ctx, n, req.BesideRequest)
-	if err != nil {
-		return api.Plan{}, err
-	}
-	return api.Plan{
-		Title: fmt.Sprintf("Restore table %s as of %s", req.Table, c.To),
-		Steps: []string{
-			c.DescribeSource(),
-			"A dropped table is created again in one transaction, with its rows, partitions, types, sequences, indexes, owner and grants.",
-			fmt.Sprintf("If the table still exists, it is not changed: the old rows go into the schema %s.", schema),
-			"The table's functions run with the rights of its owner, even if that is a superuser.",
-			"Dependent views, publication entries, and other tables' keys and defaults are listed, but not restored.",
-			"A publication of all tables, or of the whole schema, sends the restored rows to its subscribers.",
-		},
-		Clients: "While the table's foreign keys are checked, writes to the tables that they reference wait.",
-	}, nil
 }
 
 func restoreTable(ctx context.Context, n *node.Node, run *ops.Run, req api.TableRequest) (out api.RestoredTable, err error) {

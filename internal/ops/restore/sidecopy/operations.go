@@ -39,7 +39,8 @@ func planBeside(ctx context.Context, n *node.Node, req api.BesideRequest) (api.P
 		"WAL is replayed up to the target.",
 		fmt.Sprintf("You can query the copy on %s with pgha psql --beside, until pgha restore drop deletes it.", c.name),
 	}
-	p.Steps = append(p.Steps, external.PrimaryInventory(ctx, n, c.Leader).BesideLosses()...)
+	losses := external.PrimaryInventory(ctx, n, c.Leader).BesideLosses()
+	p.Steps, p.Details = append(p.Steps, losses.Lines...), losses.Absent
 	if c.name == c.Leader {
 		p.Warning = c.name + " is the primary: the copy adds I/O load to its disk"
 	}
@@ -109,7 +110,7 @@ func removeTemporaryCopy(ctx context.Context, n *node.Node, run *ops.Run, m clus
 		run.Report("%s: the temporary copy was not removed (%v): run pgha restore drop", m.Name, err)
 		return
 	}
-	run.Report("%s: the temporary copy is removed", m.Name)
+	run.Detail("%s: the temporary copy is removed", m.Name)
 }
 
 // listSideInstances returns the side instances of all data nodes. The error names busy and unreachable nodes.
