@@ -153,6 +153,8 @@ type Report struct {
 	HostEvent *HostEvent `json:"host_event,omitempty"`
 	// Claims declare what the node's copies and backups need.
 	Claims []Claim `json:"claims,omitempty"`
+	// Notifies is set on a data node that has a notification target.
+	Notifies bool `json:"notifies,omitempty"`
 	// OutOfService is set on a node that neither votes nor serves until an operator acts. It is the code of the cause.
 	OutOfService Code `json:"out_of_service,omitempty"`
 	// ReplicasAhead lists the replicas that have replayed WAL which this primary has lost.

@@ -103,6 +103,10 @@ type Status struct {
 	Planned *PlannedSwitchover `json:"planned_switchover,omitempty"`
 	// Updates has the next maintenance window and the latest rolling update or reboot.
 	Updates Updates `json:"updates,omitzero"`
+	// Checklist is nil in older versions, in a test copy, and while this node lacks the facts.
+	Checklist Checklist `json:"checklist,omitempty"`
+	// PassedDrills are the last five, oldest first.
+	PassedDrills []PassedDrill `json:"passed_drills,omitempty"`
 
 	// Generation starts at 1 and increases each time the cluster is recovered from a single node.
 	Generation uint64 `json:"generation,omitempty"`

@@ -18,7 +18,8 @@ import (
 func acknowledgeCommand() *cli.Command {
 	return &cli.Command{
 		Name: "acknowledge", ArgsUsage: "CODE [SUBJECT]", Usage: "turn a known finding about the application into a note for some time",
-		Description: "Without SUBJECT, all present findings with the code are acknowledged. The codes: pgha help conditions",
+		Description: "Without SUBJECT, all present findings with the code are acknowledged. The codes: pgha help conditions\n" +
+			"With the code checklist, it skips the item SUBJECT of the checklist in pgha doctor.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "for", Usage: "`TIME`, such as 4h or 7d; 0 ends the acknowledgement"},
 			shortTimeoutFlag, jsonFlag, dryRunFlag,

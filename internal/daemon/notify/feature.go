@@ -1,6 +1,8 @@
 package notify
 
 import (
+	"context"
+
 	"pgha/api"
 	"pgha/internal/base/schedule"
 	"pgha/internal/node"
@@ -21,5 +23,7 @@ func (m *Manager) Feature() ops.Feature {
 		DataJobs:  []schedule.Job{m.sendJob()},
 		Keys:      []string{Key},
 		Load:      m.LoadTargets,
+
+		DataReport: func(_ context.Context, r *api.Report) { r.Notifies = m.hasTargets() },
 	}
 }

@@ -125,6 +125,8 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	s.Conditions = slices.Concat(o.reported.With(api.CodeAddressLost), verdictConditions(o, v), notes).Merged()
 	s.ToDo = slices.Concat(putCausesFirst(o, v), notes.Lines())
 	s.Findings = collectFindings(w, reports, n.Now())
+	s.PassedDrills = w.PassedDrills
+	s.Checklist = buildChecklist(s, w, reports, n.Now())
 	return withEndpoints(s, w)
 }
 

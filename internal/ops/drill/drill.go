@@ -71,6 +71,7 @@ func run(ctx context.Context, n *node.Node, steps *ops.Run, req api.DrillRequest
 	}
 	r.Failures, r.NotProven = decideFailures(r), notProven(r)
 	r.Passed = len(r.Failures) == 0
+	d.recordPassed(ctx, r)
 	n.Event(api.EventOperation, "", steps.Actor(), "drill (%s) %s, with %s", r.Fault, r.Verdict(), describeDowntime(r))
 	return r, nil
 }

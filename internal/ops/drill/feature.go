@@ -11,5 +11,7 @@ func Feature(n *node.Node) ops.Feature {
 	return ops.Feature{
 		Operations: []ops.Spec{ops.Implement(api.OpDrill, ops.Lock|ops.ReplicaOutage, plan, run)},
 		Tasks:      func() { registerTasks(n) },
+		Keys:       []string{keyPassed},
+		Load:       loadPassed,
 	}
 }

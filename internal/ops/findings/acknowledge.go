@@ -1,6 +1,6 @@
-// Package findings lets an operator acknowledge findings about the application for a limited time.
+// Package findings lets an operator acknowledge findings about the application, and items of the checklist, for a limited time.
 //
-// An acknowledgement changes only how a finding is shown. Conditions of other classes cannot be acknowledged.
+// An acknowledgement changes only how these are shown. Conditions of other classes cannot be acknowledged.
 package findings
 
 import (
@@ -42,19 +42,32 @@ func (a acknowledger) load(ctx context.Context, store *cluster.Reader, w *node.W
 }
 
 func (a acknowledger) prepare(ctx context.Context, n *node.Node, req api.AcknowledgeRequest) (c change, rev int64, err error) {
-	// The status has lost the severity of a finding that is already acknowledged.
-	reports := n.Peers.FetchReports(ctx, n.World().Members)
-	reports[n.Config.Name] = n.Report(ctx)
-	var present api.Conditions
-	for _, m := range n.World().Members {
-		present = append(present, reports[m.Name].Findings...)
-	}
+	present := findPresent(ctx, n, req.Code)
 	stored, rev, err := a.stored.Fetch(ctx)
 	if err != nil {
 		return c, 0, err
 	}
 	c, err = decideChange(stored, present, req, n.Now())
 	return c, rev, err
+}
+
+// findPresent returns the findings, or for the checklist's code the items that are open or already acknowledged.
+func findPresent(ctx context.Context, n *node.Node, code api.Code) (present api.Conditions) {
+	if code == api.ChecklistCode {
+		for _, item := range n.Status(ctx).Checklist {
+			if !item.Done || item.Skipped {
+				present = append(present, api.Condition{Code: code, Severity: api.SeverityNote, Subject: item.ID})
+			}
+		}
+		return present
+	}
+	// The status has lost the severity of a finding that is already acknowledged.
+	reports := n.Peers.FetchReports(ctx, n.World().Members)
+	reports[n.Config.Name] = n.Report(ctx)
+	for _, m := range n.World().Members {
+		present = append(present, reports[m.Name].Findings...)
+	}
+	return present
 }
 
 func (a acknowledger) plan(ctx context.Context, n *node.Node, req api.AcknowledgeRequest) (api.Plan, error) {

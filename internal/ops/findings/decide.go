@@ -20,7 +20,7 @@ func decideChange(stored []api.Acknowledgement, present api.Conditions, req api.
 	if req.For < 0 || req.For > maxDuration {
 		return change{}, cluster.Errorf(cluster.CodeBadRequest, "the time must be between 0 and 365 days, such as --for 7d")
 	}
-	if req.Code.Info().Class != api.ClassApplication {
+	if req.Code.Info().Class != api.ClassApplication && req.Code != api.ChecklistCode {
 		return change{}, cluster.Errorf(cluster.CodeBadRequest, "%q is not the code of a finding about the application: %s",
 			req.Code, listChoices(present))
 	}

@@ -13,6 +13,7 @@ func TestDecideChange(t *testing.T) {
 	now := time.Date(2026, 3, 3, 8, 0, 0, 0, time.UTC)
 	index := api.CodeInvalidIndex.New("", "")
 	present := api.Conditions{index.About("a").On("n1"), index.About("a").On("n2").CriticalIf(true), index.About("b c").On("n1")}
+	present = append(present, api.Condition{Code: api.ChecklistCode, Severity: api.SeverityNote, Subject: "drill"})
 	stored := []api.Acknowledgement{
 		{Code: index.Code, Subject: "a", Severity: api.SeverityWarning, Until: now.Add(time.Minute)},
 		{Code: index.Code, Subject: "expired", Until: now},
@@ -29,6 +30,8 @@ func TestDecideChange(t *testing.T) {
 		"end of another":  {api.CodeLockQueue, "", 0, "[a warning 1m0s]"},
 		"unknown subject": {index.Code, "x", time.Hour, "invalid_index 'b c'"},
 		"absent":          {api.CodeLockQueue, "", time.Hour, "there is no finding lock_queue"},
+		"checklist":       {api.ChecklistCode, "drill", time.Hour, "[a warning 1m0s drill note 1h0m0s]"},
+		"unknown item":    {api.ChecklistCode, "x", time.Hour, "checklist drill"},
 		"redundancy":      {api.CodeCommitsAtRisk, "", time.Hour, "not the code of a finding"},
 		"negative":        {index.Code, "", -time.Hour, "365 days"},
 		"too long":        {index.Code, "", maxDuration + time.Hour, "365 days"},

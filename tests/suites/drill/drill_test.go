@@ -17,6 +17,7 @@ import (
 	"pgha/tests/kit/lab"
 	"pgha/tests/kit/safety"
 	"pgha/tests/kit/testbed"
+	"pgha/tests/kit/wait"
 )
 
 // Parts of the drill's progress lines.
@@ -146,6 +147,9 @@ func (r drillCluster) testFault(t *testing.T, fault string) api.DrillReport {
 	t.Logf("downtime: %s for the drill, %s for an independent client", report.Downtime, outage)
 	if (outage - report.Downtime).Abs() > r.tolerance {
 		t.Errorf("the downtimes differ by more than %s", r.tolerance)
+	}
+	if report.Passed {
+		wait.Until(t, "the status to have the passed drill", func() bool { return len(r.AwaitHealthy(t).PassedDrills) > 0 })
 	}
 	return report
 }
