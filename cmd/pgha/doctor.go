@@ -2,8 +2,10 @@ package main
 
 import (
 	"fmt"
+	"os"
 
 	"github.com/urfave/cli/v2"
+	"golang.org/x/term"
 
 	"pgha/internal/base/host"
 	"pgha/internal/model/config"
@@ -16,6 +18,7 @@ func doctorCommand() *cli.Command {
 		Name:  "doctor",
 		Usage: "check the nodes for problems and show how to fix them",
 		Description: "Changes nothing without --fix. While the daemon is down, only this host is checked.\n" +
+			"Also shows the checklist for production, which does not affect the exit status.\n" +
 			"Exit status: 0 no problems, 1 warnings, 2 critical, 3 unknown.",
 		Flags: []cli.Flag{
 			&cli.StringSliceFlag{Name: "node", Usage: "check only `NODE`; may be repeated"},
@@ -64,12 +67,21 @@ func runDoctor(c *cli.Context) error {
 	if c.Bool("json") {
 		err = printJSON(c.App.Writer, r)
 	} else {
-		doctor.Print(c.App.Writer, r, c.Bool("all"))
+		doctor.PrintWrapped(c.App.Writer, r, c.Bool("all"), doctorWidth(os.Stdout))
 	}
 	if code := r.Worst.ExitCode(); err == nil && code != 0 {
 		return exitError{code: code}
 	}
 	return err
+}
+
+// doctorWidth returns the width of the terminal f, or 0 if f is none.
+func doctorWidth(f *os.File) doctor.Width {
+	columns, _, err := term.GetSize(int(f.Fd()))
+	if err != nil {
+		return 0
+	}
+	return doctor.Width(columns)
 }
 
 func explainCheck(c *cli.Context) error {

@@ -62,10 +62,13 @@ func fixHost(c *cli.Context, in fixInput) (fixed bool, err error) {
 		}
 	}
 	if len(repairs) == 0 {
-		fmt.Fprintln(os.Stderr, "--fix has no safe fix to apply from this host")
+		fmt.Fprintln(os.Stderr, "Nothing was changed: --fix has no safe repair for this host.")
 		return false, nil
 	}
-	fmt.Fprintf(os.Stderr, "Plan for this host:\n  %s\n", strings.Join(plan, "\n  "))
+	fmt.Fprintln(os.Stderr, "Plan for this host:")
+	for _, step := range plan {
+		fmt.Fprint(os.Stderr, doctorWidth(os.Stderr).Advice("  ", step))
+	}
 	if err := confirm(c.Context, c.Bool("yes"), "Continue?"); err != nil {
 		return false, err
 	}
@@ -150,7 +153,7 @@ func awaitRepairedNode(ctx context.Context, paths config.Paths) {
 func planSafeCommands(_ context.Context, in fixInput) (r repair) {
 	commands := doctor.Repairs(in.report)
 	for _, m := range commands {
-		r.plan = append(r.plan, fmt.Sprintf("run %s   [%s]", strings.Join(m.Command, " "), m.ID))
+		r.plan = append(r.plan, fmt.Sprintf("for [%s], run: %s", m.ID, strings.Join(m.Command, " ")))
 	}
 	r.apply = func(ctx context.Context) error {
 		for _, m := range commands {

@@ -81,7 +81,7 @@ func Find(id string) (Check, error) {
 
 // Evaluate runs all checks. It is pure: the same observation gives the same report.
 func Evaluate(o *Observation) Report {
-	r := Report{Cluster: o.Cluster, SeenBy: o.LocalNode, At: o.At, Passed: []Passed{}}
+	r := Report{Cluster: o.Cluster, SeenBy: o.LocalNode, At: o.At, Passed: []Passed{}, Checklist: o.Status.Checklist}
 	var findings []Finding
 	unread := map[[2]string][]string{} // skipped checks by node and source
 	names := slices.Sorted(maps.Keys(o.Nodes))

@@ -139,7 +139,7 @@ func TestLostCommitsDoNotBlameReplica(t *testing.T) {
 	o.Nodes["n1"].Postgres.Standbys = nil
 	o.Nodes["n1"].Postgres.Slots[0].Active = false
 	out := printReport(o)
-	if !strings.HasPrefix(out, "CRITICAL: "+lost.Message+" [data]") || !strings.Contains(out, "-> "+lost.Remedy) ||
+	if !strings.Contains(out, "\n\nCRITICAL: "+lost.Message+" [data]") || !strings.Contains(out, "-> "+lost.Remedy) ||
 		strings.Count(out, "->") != 1 || strings.Count(out, "n2") != 1 || strings.Contains(out, "that node") {
 		t.Error(out)
 	}

@@ -148,7 +148,9 @@ func TestPrint(t *testing.T) {
 	o.makeUnreachable("w", false)
 	var b strings.Builder
 	Print(&b, Evaluate(o), false)
-	const want = `CRITICAL: w is unreachable: its host or network is down [members]
+	const want = `Found 2 critical problems and 1 warning. %d checks passed.
+
+CRITICAL: w is unreachable: its host or network is down [members]
      While a node is down or cut off, the cluster may not survive another failure.
   -> start the host w
 CRITICAL: n1 and n2: the disk of PostgreSQL, pgha, logs (/var/lib/pgha) has 1.0 GB left of 100.0 GB [disk-space]
@@ -160,8 +162,7 @@ WARNING: n2: pgha does not start at boot: its unit is disabled [unit]
 note: there are no backups: backups are off, and WAL is not archived [backups]
 note: n1: an update requires a reboot [reboot]
 1 more finding follows from these (--all)
-
-2 critical and 1 warning. %d checks passed. More about a finding: pgha doctor explain ID
+More about a finding: pgha doctor explain ID
 `
 	if diff := cmp.Diff(fmt.Sprintf(want, len(Checks())-6), b.String()); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
@@ -183,7 +184,7 @@ func TestPrintRemovesControlCharacters(t *testing.T) {
 		Report{Findings: []Finding{{ID: "x", Severity: Warning, Found: "table " + name, Why: "Why.", Command: "fix " + name},
 			{ID: "y", Severity: Note, Found: name}}}, false)
 	const want = "WARNING: table a   -> b [2J [x]\n     Why.\n  -> fix a   -> b [2J\nnote: a   -> b [2J [y]\n"
-	if !strings.HasPrefix(b.String(), want) {
+	if !strings.Contains(b.String(), want) {
 		t.Errorf("%q, want %q", b.String(), want)
 	}
 }

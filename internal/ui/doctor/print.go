@@ -8,57 +8,65 @@ import (
 	"pgha/api"
 )
 
-// Print writes a report as text: the findings, worst first, and the number of passed checks. showAll adds the findings that
+// Print is [PrintWrapped] for a pipe or a file.
+func Print(w io.Writer, r Report, showAll bool) { PrintWrapped(w, r, showAll, 0) }
+
+// PrintWrapped writes a report as text: the result, the findings, worst first, and the checklist. showAll adds the findings that
 // follow from others, and the passed checks.
-func Print(w io.Writer, r Report, showAll bool) {
+func PrintWrapped(w io.Writer, r Report, showAll bool, width Width) {
 	var b strings.Builder
+	b.WriteString(width.wrap("", summaryText(r)+" "+formatCount(len(r.Passed), "check", "checks")+" passed."))
+	if len(r.Findings) > 0 {
+		b.WriteString("\n")
+		printFindings(&b, r, showAll, width)
+	}
+	printChecklist(&b, r, showAll, width)
+	if showAll {
+		b.WriteString("\n")
+		for _, p := range r.Passed {
+			b.WriteString(width.wrap(fmt.Sprintf("passed  %-22s ", p.ID), p.Looks))
+		}
+	}
+	_, _ = io.WriteString(w, b.String()) // a write error cannot be reported anywhere
+}
+
+func printFindings(b *strings.Builder, r Report, showAll bool, width Width) {
 	hidden := 0
 	for _, f := range r.Findings {
 		switch {
 		case f.Follows != "" && !showAll:
 			hidden++
 		case f.Severity == Note && !showAll:
-			fmt.Fprintf(&b, "note: %s%s [%s]\n", nodePrefix(f), api.Printable(f.Found), f.ID)
+			b.WriteString(width.wrap("note: ", headline(f)))
 		default:
-			printFinding(&b, r, f, showAll)
+			printFinding(b, r, f, showAll, width)
 		}
 	}
 	if hidden > 0 {
-		fmt.Fprintf(&b, "%s from these (--all)\n", formatCount(hidden, "more finding follows", "more findings follow"))
+		fmt.Fprintf(b, "%s from these (--all)\n", formatCount(hidden, "more finding follows", "more findings follow"))
 	}
-	if len(r.Findings) > 0 {
-		b.WriteString("\n")
-	}
-	if showAll {
-		for _, p := range r.Passed {
-			fmt.Fprintf(&b, "passed  %-22s %s\n", p.ID, p.Looks)
-		}
-	}
-	fmt.Fprintf(&b, "%s %s passed.", summaryText(r), formatCount(len(r.Passed), "check", "checks"))
-	if len(r.Findings) > 0 {
-		b.WriteString(" More about a finding: pgha doctor explain ID")
-	}
-	b.WriteString("\n")
-	_, _ = io.WriteString(w, b.String()) // a write error cannot be reported anywhere
+	b.WriteString(width.Advice("", "More about a finding: pgha doctor explain ID"))
 }
 
-func printFinding(b *strings.Builder, r Report, f Finding, showAll bool) {
-	fmt.Fprintf(b, "%s: %s%s [%s]\n", strings.ToUpper(f.Severity.String()), nodePrefix(f), api.Printable(f.Found), f.ID)
-	fmt.Fprintf(b, "     %s\n", f.Why)
+func printFinding(b *strings.Builder, r Report, f Finding, showAll bool, width Width) {
+	b.WriteString(width.wrap(strings.ToUpper(f.Severity.String())+": ", headline(f)))
+	b.WriteString(width.wrap(indent, f.Why))
 	if f.Command != "" {
 		where := ""
 		if len(f.On) > 0 && (len(f.On) > 1 || f.On[0] != r.SeenBy) {
 			where = "on " + api.AndList(f.On) + ": "
 		}
-		fmt.Fprintf(b, "  -> %s%s\n", where, api.Printable(f.Command))
+		b.WriteString(width.Advice("  -> ", where+api.Printable(f.Command)))
 	}
 	if showAll && len(f.NotMade) > 0 {
-		fmt.Fprintf(b, "     (skipped: %s)\n", strings.Join(f.NotMade, ", "))
+		b.WriteString(width.wrap(indent, "(skipped: "+strings.Join(f.NotMade, ", ")+")"))
 	}
 	if f.Follows != "" {
 		fmt.Fprintf(b, "     (follows from: %s)\n", f.Follows)
 	}
 }
+
+func headline(f Finding) string { return nodePrefix(f) + api.Printable(f.Found) + " [" + f.ID + "]" }
 
 func nodePrefix(f Finding) string {
 	if len(f.Nodes) == 0 {
@@ -73,17 +81,17 @@ func summaryText(r Report) string {
 		switch n := r.Count(s); {
 		case n == 0:
 		case s == Unknown:
-			parts = append(parts, fmt.Sprintf("%d undetermined", n))
-		case s == Warning && n > 1:
-			parts = append(parts, fmt.Sprintf("%d warnings", n))
+			parts = append(parts, formatCount(n, "gap in the checks", "gaps in the checks"))
+		case s == Warning:
+			parts = append(parts, formatCount(n, "warning", "warnings"))
 		default:
-			parts = append(parts, fmt.Sprintf("%d %s", n, s))
+			parts = append(parts, formatCount(n, "critical problem", "critical problems"))
 		}
 	}
 	if len(parts) == 0 {
 		return "Nothing is wrong."
 	}
-	return api.AndList(parts) + "."
+	return "Found " + api.AndList(parts) + "."
 }
 
 // Explain writes a check's subject, impact and remedy.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"pgha/api"
 )
 
 // Severity is the urgency of a finding.
@@ -80,6 +82,8 @@ type Report struct {
 	Worst    Severity      `json:"worst"`
 	Findings []Finding     `json:"findings"` // the worst first
 	Passed   []Passed      `json:"passed"`
+	// Checklist is that of the status. It has no effect on Worst.
+	Checklist api.Checklist `json:"checklist,omitempty"`
 }
 
 // Count returns the number of findings with the severity, excluding consequences of other findings.
