@@ -4,14 +4,24 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"pgha/api"
 	"pgha/internal/daemon"
 	"pgha/internal/ui/doctor"
 	"pgha/internal/ui/web"
 )
+
+// pageLinkNotes fits 80 columns. It goes to stderr, because scripts read the link from stdout.
+const pageLinkNotes = `
+The link works once, until %s, and logs you in for 12 hours.
+The page stays at %s/
+The browser warns about the certificate. Accept that, or import the output of:
+  pgha cert ca
+`
 
 func pageCommand() *cli.Command {
 	return &cli.Command{
@@ -28,9 +38,10 @@ func pageCommand() *cli.Command {
 			if c.Bool("json") {
 				return outputJSON(c, l)
 			}
+			fmt.Fprintln(os.Stderr, "To log in to the web page, open this link in a browser:")
 			fmt.Fprintln(c.App.Writer, l.URL)
-			fmt.Fprintf(os.Stderr, "(opens once, until %s; the browser has to trust the cluster's CA, pgha cert ca, or you accept its warning)\n",
-				l.Ends.Local().Format(time.TimeOnly))
+			home, _, _ := strings.Cut(l.URL, api.PagePath)
+			fmt.Fprintf(os.Stderr, pageLinkNotes, l.Ends.Local().Format(time.TimeOnly), home)
 			return nil
 		},
 	}
