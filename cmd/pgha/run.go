@@ -100,7 +100,7 @@ func runDaemon(ctx context.Context, paths config.Paths, log *slog.Logger, repair
 		// The web page uses the same local API as the command line.
 		Page: func(n *daemon.Daemon) (http.Handler, error) {
 			return web.New(web.Options{
-				Source: api.NewLocal(paths), Access: n.Server, Log: log, Commands: pageCommands(),
+				Source: api.NewLocal(paths), Access: n.Server, Log: log, Commands: pageCommands(), Databases: listWebDatabases,
 				Doctor: func(ctx context.Context) ([]web.Finding, error) { return collectWebFindings(ctx, n) },
 			})
 		},

@@ -160,6 +160,7 @@ func buildCard(s api.Status, m api.MemberStatus, bounds box) card {
 	}
 	if m.Role == cluster.RoleWitness {
 		vote.Y, c.Small = bounds.Y+bounds.H/2, true
+		vote.Value = describeWitness(m)
 		c.Rows = []row{vote}
 		return c
 	}
@@ -171,6 +172,21 @@ func buildCard(s api.Status, m api.MemberStatus, bounds box) card {
 		c.Path = fmt.Sprintf("M%d %dV%d", bounds.X+30, c.Rows[0].Y, c.rowY("postgres"))
 	}
 	return c
+}
+
+// describeWitness names the role, or else the fault. Which member leads etcd does not matter to the reader.
+func describeWitness(m api.MemberStatus) string {
+	switch {
+	case m.IsVoterDown():
+		return "witness, down"
+	case m.Reachable && m.EtcdAway != "":
+		return m.EtcdAway
+	case !m.Voter():
+		return "no vote"
+	case m.Name == "witness": // the card already has the word
+		return "votes"
+	}
+	return "witness"
 }
 
 func voteText(m api.MemberStatus) string {

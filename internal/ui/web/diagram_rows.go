@@ -92,6 +92,8 @@ func gateRow(s api.Status, m api.MemberStatus) row {
 	switch {
 	case g == nil:
 		r.Value = "unknown"
+	case g.Owner != m.Name && m.Reachable && m.Postgres == api.Replica:
+		r.Value = "standing by"
 	case g.Owner != m.Name:
 	case g.Unknown:
 		r.Value, r.Tone = "lease expiring", "bad"

@@ -1,5 +1,5 @@
-// Package web serves a node's web UI at the root of its API: the cluster status as text and as a diagram, charts of the last
-// hour, events, and a few safe operations.
+// Package web serves a node's web UI at the root of its API: the cluster status as text and as a diagram, the databases, the
+// checklist for production, charts of the last hour, events, and a few safe operations.
 //
 // Invariants:
 //
@@ -8,6 +8,7 @@
 //   - The page contacts only cluster members.
 //   - Viewing requires a login. Every change to the cluster is a POST with the session's CSRF token, after a confirmation page
 //     that shows the plan.
+//   - Only an operator sees the databases, and no page has a database's password.
 //   - The token that a page holds for other members is read-only.
 //   - An operation continues if the browser disconnects.
 package web

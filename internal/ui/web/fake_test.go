@@ -195,9 +195,16 @@ func (f *fakeDaemon) VerifySession(token string) (c api.Caller, err error) {
 	return c, json.Unmarshal([]byte(strings.ReplaceAll(token, "'", `"`)), &c)
 }
 
+func listTestDatabases(context.Context) ([]Database, error) {
+	return []Database{
+		{Name: "<i>old", Owner: "postgres", Size: "7 MB", Problem: "It has no user:", Command: "pgha db url --user USER '<i>old'"},
+		{Name: "shop", Owner: "shop", Size: "1 GB", URL: "postgresql://shop@10.0.0.11:5432,10.0.0.12:5432/shop?sslmode=verify-full"},
+	}, nil
+}
+
 func newTestServer(t *testing.T, f *fakeDaemon) *Server {
 	t.Helper()
-	s, err := New(Options{Source: f, Access: f, Commands: testCommands, Log: slog.New(slog.DiscardHandler)})
+	s, err := New(Options{Source: f, Access: f, Commands: testCommands, Databases: listTestDatabases, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

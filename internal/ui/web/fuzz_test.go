@@ -48,7 +48,10 @@ func FuzzPage(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, isPost bool, path, query, cookie, origin, body string) {
 		daemon := &fakeDaemon{status: healthy()}
-		s, err := New(Options{Source: daemon, Access: strictAccess{daemon}, Commands: testCommands, Log: slog.New(slog.DiscardHandler)})
+		s, err := New(Options{
+			Source: daemon, Access: strictAccess{daemon}, Commands: testCommands, Databases: listTestDatabases,
+			Log: slog.New(slog.DiscardHandler),
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -39,6 +39,8 @@ type Options struct {
 	Commands []Command
 	// Doctor checks all nodes and returns the findings, most severe first. Nil disables the doctor page.
 	Doctor func(ctx context.Context) ([]Finding, error)
+	// Databases lists the applications' databases, sorted by name.
+	Databases func(ctx context.Context) ([]Database, error)
 }
 
 // Server serves the web UI.
@@ -49,6 +51,7 @@ type Server struct {
 	cache       statusCache
 	runs        runTracker
 	checks      doctorCache
+	databases   databaseCache
 	mux         *http.ServeMux
 	pages       map[string]*template.Template
 	files       map[string]staticFile
@@ -66,6 +69,7 @@ func New(o Options) (*Server, error) {
 	s := &Server{access: o.Access, log: o.Log.With("component", "page"), cache: statusCache{source: o.Source},
 		commands: newCommandFinder(o.Commands), mux: http.NewServeMux(), crossOrigin: http.NewCrossOriginProtection()}
 	s.runs.source, s.checks.check = o.Source, o.Doctor
+	s.databases.list = o.Databases
 	if err := s.loadAssets(assets.Web); err != nil {
 		return nil, fmt.Errorf("load page: %w", err)
 	}
@@ -243,6 +247,7 @@ func (s *Server) handleOverview(w http.ResponseWriter, r *http.Request, v visito
 	}
 	body := buildOverview(snap.status, snap.events, s.cache.samples(r.Context()), s.commands, time.Now())
 	body.Examines = s.checks.check != nil
+	body.Databases = s.databases.get(r.Context(), v)
 	p := s.newPage(v, snap.status)
 	p.Title = body.Writes.Headline + " · " + body.Health + " · " + body.Cluster
 	p.Live, p.Body = refreshSeconds, body

@@ -27,13 +27,19 @@ type overviewPage struct {
 	ReadWrite       []endpoint
 	Floating        []api.Floating
 	ReadOnly        []endpoint
+	Databases       databasesView
+	Checklist       api.Checklist
 	Charts          []chart
 	Failovers       []failoverView
-	Events          []api.Event
+	Events          []api.Event // newest first
+	EarlierEvents   []api.Event // folded away
 	Members         []memberView
 	Buttons         []button
 	Examines        bool // the doctor page is enabled
 }
+
+// shownEvents is the number of events that the page shows without a click.
+const shownEvents = 10
 
 // summaryItem is a line of the cluster summary.
 type summaryItem struct {
@@ -83,20 +89,22 @@ func buildOverview(s api.Status, events []api.Event, samples []api.Sample, comma
 		commands.members = append(commands.members, m.Name)
 	}
 	tone := pageTone(s)
+	shown := min(len(events), shownEvents)
 	v := overviewPage{
 		Cluster: s.Cluster, SeenBy: s.SeenBy, At: s.At, Tone: tone,
 		Writes: answerWrites(s), ToDo: buildToDo(s, commands), NothingToDo: tone == "healthy",
 		Health: healthTitle(s.Health), Verdict: s.Verdict,
-		Facts: buildSummary(s), ReadWrite: buildEndpoints(s, s.ReadWrite), ReadOnly: buildEndpoints(s, s.ReadOnly), Events: events,
-		Floating: s.Floating,
-		Buttons:  actionButtons(s), Charts: buildCharts(samples),
+		Facts: buildSummary(s), ReadWrite: buildEndpoints(s, s.ReadWrite), ReadOnly: buildEndpoints(s, s.ReadOnly),
+		Floating: s.Floating, Checklist: s.Checklist,
+		Events: events[:shown], EarlierEvents: events[shown:],
+		Buttons: actionButtons(s), Charts: buildCharts(samples),
 	}
 	if len(s.Members) > 0 {
 		v.Pictures = []diagram{buildDiagram(s, true), buildDiagram(s, false)}
 	}
 	if s.Gate != nil {
 		for _, f := range s.Gate.Failovers {
-			v.Failovers = append(v.Failovers, buildFailover(f))
+			v.Failovers = append(v.Failovers, buildFailover(s, f))
 		}
 	}
 	for _, m := range s.Members {
@@ -131,8 +139,12 @@ func buildSummary(s api.Status) []summaryItem {
 	if s.Promise.Text != "" {
 		out = append(out, data)
 	}
-	if text := s.FailoverSummary(); text != "" {
+	switch text := s.FailoverSummary(); {
+	case text == "":
+	case s.HasUnplannedFailover():
 		out = append(out, summaryItem{"warn", "Failover", text})
+	default:
+		out = append(out, summaryItem{"idle", "Drill passed", text})
 	}
 	if s.Waiting != "" {
 		out = append(out, summaryItem{"warn", "This node", "is starting: " + s.Waiting})
@@ -202,9 +214,13 @@ func buildEndpoints(s api.Status, addresses []string) []endpoint {
 	return out
 }
 
-func buildFailover(f gate.Failover) failoverView {
+func buildFailover(s api.Status, f gate.Failover) failoverView {
+	how := api.FailoverNoun(f)
+	if s.IsFromPassedDrill(f) {
+		how += " in a drill that passed"
+	}
 	return failoverView{
-		At: f.At, From: f.From, To: f.To, How: api.FailoverNoun(f), Total: formatMillis(f.Total()),
+		At: f.At, From: f.From, To: f.To, How: how, Total: formatMillis(f.Total()),
 		Phases: layoutPhases([]string{"detect", "fence", "admit", "promote", "route"},
 			[]time.Duration{f.Detect, f.Fence, f.Admit, f.Promote, f.Route}),
 	}

@@ -276,3 +276,35 @@ func TestSwitchoverPlanDescribesPooledSessions(t *testing.T) {
 		t.Errorf("the effect on clients is %q", p.Clients)
 	}
 }
+
+func TestPassedDrillIsNoWarning(t *testing.T) {
+	s := healthy()
+	at := s.Gate.Failovers[0].At
+	for tone, drill := range map[string]api.PassedDrill{
+		"idle": {Started: at, Ended: at.Add(time.Minute)},
+		"warn": {Started: at.Add(-time.Minute), Ended: at},
+	} {
+		s.PassedDrills = []api.PassedDrill{drill}
+		if got := buildSummary(s)[1]; got.Tone != tone {
+			t.Errorf("with the drill %+v, the failover is %+v", drill, got)
+		}
+	}
+}
+
+func TestDiagramNamesRoles(t *testing.T) {
+	s := healthy()
+	s.Members[2].Name = "small"
+	if got := buildDiagram(s, true).Cards[2].Rows[0].Value; got != "witness" {
+		t.Errorf("the witness is %q", got)
+	}
+	if got := gateRow(s, s.Members[1]).Value; got != "standing by" {
+		t.Errorf("the replica's fencing is %q", got)
+	}
+}
+
+func TestOverviewFoldsEarlierEvents(t *testing.T) {
+	v := buildOverview(healthy(), make([]api.Event, 13), nil, newCommandFinder(testCommands), testTime)
+	if len(v.Events) != 10 || len(v.EarlierEvents) != 3 {
+		t.Errorf("%d events are shown, and %d folded", len(v.Events), len(v.EarlierEvents))
+	}
+}

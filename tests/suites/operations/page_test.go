@@ -41,6 +41,7 @@ func (r *testRig) testWebPage(t *testing.T, w *testbed.Writer) {
 		t.Errorf("the page has asked %v", hosts)
 	}
 	b.awaitText(".todo", "Nothing.")
+	b.awaitText(".checklist", "three hosts")
 	b.checkLayouts("healthy")
 	r.checkWaitChart(t, b)
 
