@@ -14,6 +14,9 @@ func Print(w io.Writer, r Report, showAll bool) { PrintWrapped(w, r, showAll, 0)
 // PrintWrapped writes a report as text: the result, the findings, worst first, and the checklist. showAll adds the findings that
 // follow from others, and the passed checks.
 func PrintWrapped(w io.Writer, r Report, showAll bool, width Width) {
+	if !showAll {
+		r = omitChecklistNotes(r)
+	}
 	var b strings.Builder
 	b.WriteString(width.wrap("", summaryText(r)+" "+formatCount(len(r.Passed), "check", "checks")+" passed."))
 	if len(r.Findings) > 0 {

@@ -2,10 +2,20 @@ package doctor
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"pgha/api"
 )
+
+// omitChecklistNotes removes the notes that only repeat an item of the checklist.
+func omitChecklistNotes(r Report) Report {
+	r.Findings = slices.DeleteFunc(slices.Clone(r.Findings), func(f Finding) bool {
+		hasItem := slices.ContainsFunc(r.Checklist, func(item api.ChecklistItem) bool { return item.ID == f.ID })
+		return hasItem && f.Severity == Note && f.ID != "restore-check" // that note says why the item stays open
+	})
+	return r
+}
 
 // printChecklist writes a row for each item. It names the items by their IDs, which [api.SkipItemCommand] takes.
 func printChecklist(b *strings.Builder, r Report, showAll bool, width Width) {

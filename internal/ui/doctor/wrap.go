@@ -53,7 +53,7 @@ func (w Width) Advice(prefix, text string) (lines string) {
 
 // programs are the first words of the commands that remedies contain.
 var programs = strings.Fields(`pgha apt apt-get apt-mark chattr chmod chown chronyc cp df dpkg du install ip journalctl kill ldconfig ls
-	mkdir mount mv nft ps rm sed sudo swapoff sysctl systemctl systemd-run timedatectl truncate ufw umount`)
+	mkdir mount mv nft ps rm sed sudo swapoff sysctl systemctl systemd-run timedatectl top truncate ufw umount`)
 
 // proseWords end a command that no punctuation ends.
 var proseWords = strings.Fields("again and ends for here if lists or otherwise shows then there when")
@@ -67,7 +67,7 @@ func cutCommand(text string) (before, command, after string) {
 		}
 		program, arguments, _ := strings.Cut(text[start:], " ")
 		isProse := strings.HasPrefix(arguments, "on ") || strings.HasPrefix(arguments, "the ") // as in "install the package"
-		if slices.Contains(programs, program) && arguments != "" && !isProse {
+		if slices.Contains(programs, program) && !isProse {
 			end := start + commandLen(text[start:])
 			return before, text[start:end], text[end:]
 		}

@@ -69,6 +69,7 @@ func TestPrintOnTerminal(t *testing.T) {
 	}
 	r := Evaluate(o)
 	r.Passed = r.Passed[:2]
+	r.Findings = append(r.Findings, Finding{ID: "notifications", Severity: Note, Found: "it repeats the checklist"})
 	var b strings.Builder
 	PrintWrapped(&b, r, false, 80)
 	const want = `Found 1 warning. 2 checks passed.
