@@ -62,7 +62,7 @@ func printFound(out io.Writer, found api.Drops, name string, verbose bool) {
 	if name == "" || found.NoPrimary {
 		statements = "DROP or TRUNCATE"
 	}
-	fmt.Fprintf(out, "The archived WAL has no matching %s since %s. To look further back, add --since \"2 days ago\".\n",
+	say(out, "The archived WAL has no matching %s since %s. To look further back, add --since \"2 days ago\".",
 		statements, found.Since.Format(mistakeLayout))
 	switch {
 	case found.NoPrimary:
@@ -90,7 +90,7 @@ func printRowChanges(out io.Writer, found api.Drops, verbose bool) {
 		fmt.Fprintf(out, "\n%s: %s in %s\n    %s\n",
 			r.Before.Format(mistakeLayout), describeRowCounts(r), api.Printable(r.Database+"."+table), api.Printable(command))
 		if r.MoreIDs {
-			fmt.Fprintln(out, "It has more subtransactions than this command names, so only some of its rows will be reset.")
+			say(out, "It has more subtransactions than this command names, so only some of its rows will be reset.")
 		}
 	}
 }

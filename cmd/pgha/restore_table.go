@@ -65,7 +65,7 @@ func restoreDroppedTable(c *cli.Context, req api.TableRequest) error {
 // confirmDrop offers the moment that the search has found.
 func confirmDrop(c *cli.Context, req api.TableRequest, d drops.Drop) error {
 	if canSkipPrompt(c) {
-		fmt.Fprintln(os.Stderr, describeDrop(d))
+		say(os.Stderr, "%s", describeDrop(d))
 		return nil
 	}
 	p, err := fetchPlan(c.Context, api.OpRestoreTable, req)
@@ -91,7 +91,7 @@ type tablePrinter struct {
 }
 
 func (p tablePrinter) line(format string, args ...any) {
-	fmt.Fprintln(p.out, api.Printable(fmt.Sprintf(format, args...)))
+	say(p.out, "%s", api.Printable(fmt.Sprintf(format, args...)))
 }
 
 func (p tablePrinter) print() {

@@ -26,6 +26,7 @@ func readSampleStatuses(t *testing.T) (samples map[string]api.Status) {
 	for name, s := range samples {
 		s.At = time.Date(2027, 1, 4, 9, 0, 0, 0, time.Local)
 		s.Gate = &api.GateStatus{Owner: "n1", Open: s.Leader != ""}
+		s.Checklist = api.Checklist{{Done: true}, {Done: true}, {}, {}, {}, {}, {}}
 		last := &api.Backup{Full: true, Ended: s.At.Add(-7 * time.Hour)}
 		s.Backups = &api.Backups{On: true, Disks: []string{"n1", "n2"}, Last: last, LastFull: last}
 		if len(s.Members) < completeCluster {

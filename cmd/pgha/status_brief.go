@@ -196,7 +196,7 @@ func describeMember(m api.MemberStatus, isSynchronous bool) string {
 func detailLines(w screen, s api.Status) []string {
 	lines := []string{""}
 	add := func(label, sentence string) {
-		lines = append(lines, w.optional(fmt.Sprintf("%-9s", label), sentence)...)
+		lines = append(lines, w.optional(fmt.Sprintf("%-11s", label), sentence)...)
 	}
 	add("Connect", describeAddress(s))
 	if s.Leader != "" {
@@ -214,8 +214,19 @@ func detailLines(w screen, s api.Status) []string {
 	if s.Planned != nil {
 		add("Planned", s.Planned.String()+" (pgha switchover --cancel)")
 	}
+	if s.Health == api.Healthy {
+		add("Checklist", describeChecklist(s.Checklist))
+	}
 	add("More", "pgha status --verbose")
 	return lines
+}
+
+// describeChecklist returns "" unless items are open.
+func describeChecklist(c api.Checklist) string {
+	if len(c.Open()) == 0 {
+		return ""
+	}
+	return c.Summary() + " before production (to see the rest: pgha doctor)"
 }
 
 // describeAddress returns where applications connect to write.

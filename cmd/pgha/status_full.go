@@ -65,6 +65,9 @@ func printFullStatus(w screen, s api.Status) {
 	if s.Planned != nil {
 		printLine("Planned  %s (pgha switchover --cancel)", s.Planned)
 	}
+	if text := describeChecklist(s.Checklist); text != "" {
+		printLine("Checks   %s", text)
+	}
 	if s.JoinTokens > 0 {
 		printLine("Joining  open to hosts with an unused token or secret (%d): pgha token list, pgha token revoke ID", s.JoinTokens)
 	}

@@ -114,7 +114,10 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 		w.Major.Conditions(), invalidDatabases(o.evidence[o.leader]), caNotes(w, self.Trusted, n.Now()), s.Backups.KeyConditions(),
 		keptData(o.members), untestedPatroni(w.Members, reports), driftingClocks(o, reports), laggingReplicas(o))
 	s.Findings = collectFindings(w, reports, n.Now())
-	return withEndpoints(withVerdict(s, o, notes), w)
+	s = withVerdict(s, o, notes)
+	s.PassedDrills = w.PassedDrills
+	s.Checklist = buildChecklist(s, w, reports, n.Now())
+	return withEndpoints(s, w)
 }
 
 // withVerdict adds the health, its reasons and the remedies. It is pure.
