@@ -8,7 +8,7 @@ import (
 )
 
 // reorderArgs moves a command's flags before its arguments, because urfave/cli parses no flags after the first argument. Words
-// after "--" remain arguments.
+// after "--" remain arguments. It also applies [respellArgs].
 func reorderArgs(app *cli.App, args []string) []string {
 	if slices.Contains(args, "--generate-bash-completion") { // with "--", urfave/cli would run the command instead of completing it
 		return slices.DeleteFunc(slices.Clone(args), func(a string) bool { return a == "--" })
@@ -52,6 +52,7 @@ func reorderArgs(app *cli.App, args []string) []string {
 			flags = append(flags, remaining[0])
 		}
 	}
+	respellArgs(command, args[1:i], flags, positional)
 	out := append(slices.Clone(args[:i]), flags...)
 	if slices.ContainsFunc(positional, func(a string) bool { return strings.HasPrefix(a, "-") && a != "-" }) {
 		out = append(out, "--")

@@ -30,3 +30,24 @@ func TestReorderArgs(t *testing.T) {
 		}
 	}
 }
+
+func TestRespellArgs(t *testing.T) {
+	for input, want := range map[string]string{
+		"pgha switchover db-prod-02":                      "pgha switchover db_prod_02",
+		"pgha restart DB-prod-02.example.com --yes":       "pgha restart --yes db_prod_02",
+		"pgha --verbose member replace db-2":              "pgha --verbose member replace db_2",
+		"pgha cert renew db-1 db-2":                       "pgha cert renew db_1 db_2",
+		"pgha doctor --node=db-1.example.com,db-2":        "pgha doctor --node=db_1,db_2",
+		"pgha config set --node db-1 memory=1G":           "pgha config set --node db_1 memory=1G",
+		"pgha token create --name db-3 --ttl 2d":          "pgha token create --name db_3 --ttl 48h0m0s",
+		"pgha switchover 10.0.0.12":                       "pgha switchover 10.0.0.12",
+		"pgha member remove db-2":                         "pgha member remove db-2",
+		"pgha db create Shop-1 --owner 2d":                "pgha db create --owner 2d Shop-1",
+		"pgha notify add mail --name Ops":                 "pgha notify add --name Ops mail",
+		"pgha maintenance enter --reason --node=a-b db-1": "pgha maintenance enter --reason --node=a-b db_1",
+	} {
+		if got := strings.Join(reorderArgs(newApp(), strings.Fields(input)), " "); got != want {
+			t.Errorf("%q became %q, want %q", input, got, want)
+		}
+	}
+}

@@ -53,7 +53,7 @@ func cutNodeFlag(args []string) (name string, rest []string, err error) {
 	if name == "" || name == "--node" {
 		return "", nil, errors.New("--node needs the name of a data node")
 	}
-	return name, rest, nil
+	return config.NodeNameOf(name), rest, nil
 }
 
 func runPsql(c *cli.Context) error {

@@ -173,7 +173,7 @@ func (s *Setup) clusterConfig(o InitOptions) (config.File, cluster.Settings, err
 	}
 	cfg.Cluster = o.Cluster
 	for _, text := range o.Clients {
-		net, err := netip.ParsePrefix(text)
+		net, err := config.ParseClientNetwork(text)
 		if err != nil {
 			return cfg, settings, fmt.Errorf("--clients %q is not a network: write it as 10.0.0.0/16", text)
 		}

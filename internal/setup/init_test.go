@@ -65,7 +65,7 @@ func TestInitValidatesOptions(t *testing.T) {
 		"--memory:":              func(o *InitOptions) { o.Memory = "much" },
 		"--port x=1":             func(o *InitOptions) { o.Ports = []string{"x=1"} },
 		"--san:":                 func(o *InitOptions) { o.SANs = []string{"a b"} },
-		"is not a network":       func(o *InitOptions) { o.Clients = []string{"10.0.0.1"} },
+		"is not a network":       func(o *InitOptions) { o.Clients = []string{"10.0.0.0"} },
 		`--probe "lb"`:           func(o *InitOptions) { o.Probes = []string{"lb"} },
 		"turbo":                  func(o *InitOptions) { o.Profile = "turbo" },
 		"--secret-ttl":           func(o *InitOptions) { o.SecretTTL = 0 },

@@ -49,7 +49,7 @@ func (s *Setup) nodeConfig(o NodeOptions, role cluster.NodeRole) (config.File, e
 		if _, err := config.ParseBytes(o.Memory); err != nil {
 			return cfg, fmt.Errorf("--memory: %w", err)
 		}
-		cfg.Postgres.Memory = o.Memory
+		cfg.Postgres.Memory = config.CanonicalSize(o.Memory)
 	}
 	for _, port := range o.Ports {
 		if err := cfg.SetPort(port); err != nil {

@@ -85,6 +85,9 @@ func parseCustomRule(s string) (CustomRule, error) {
 	if !ok {
 		return e, fmt.Errorf("%q is not a protocol and port: use a form such as tcp/9100 or udp/5000-5100", words[1])
 	}
+	if ports == "tcp" || ports == "udp" { // as ufw and firewalld write it
+		proto, ports = ports, proto
+	}
 	e.Proto = proto
 	var err error
 	e.Ports, err = parsePorts(ports)

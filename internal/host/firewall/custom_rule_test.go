@@ -50,7 +50,7 @@ func TestParseCustomRuleErrors(t *testing.T) {
 		"allow":                                      "is incomplete",
 		"# allow tcp/22":                             "is incomplete",
 		"permit tcp/22":                              `"permit" is not an action: use allow or deny`,
-		"allow 22/tcp":                               `"tcp" is not a port`,
+		"allow tcp/tcp":                              `"tcp" is not a port`,
 		"allow tcp 22":                               `"tcp" is not a protocol and port: use a form such as tcp/9100`,
 		"allow sctp/22":                              `"sctp" is not a supported protocol: use tcp or udp`,
 		"allow tcp/0":                                "port 0 is out of range: use 1 to 65535",

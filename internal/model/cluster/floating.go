@@ -6,13 +6,24 @@ import (
 	"slices"
 )
 
-// ParseFloating reads one address of Settings.Floating.
+// ParseFloating reads one address of Settings.Floating. It drops a prefix length, because each node uses that of its own network.
 func ParseFloating(text string) (netip.Addr, error) {
 	a, err := netip.ParseAddr(text)
+	if p, prefixErr := netip.ParsePrefix(text); prefixErr == nil {
+		if !isHostAddress(p) {
+			return a, fmt.Errorf("floating: %s stands for a whole network: use one free address in it, such as 10.0.0.100", p)
+		}
+		a, err = p.Addr(), nil
+	}
 	if err != nil || !a.IsGlobalUnicast() || a.Zone() != "" {
-		return a, fmt.Errorf("floating: %q is not a host's IP address: use a free address such as 10.0.0.100, without a prefix length", text)
+		return a, fmt.Errorf("floating: %q is not a host's IP address: use a free address such as 10.0.0.100", text)
 	}
 	return a.Unmap(), nil
+}
+
+// isHostAddress is false for the first and the last address of a network, unless the network has no others.
+func isHostAddress(p netip.Prefix) bool {
+	return p.Bits() >= p.Addr().BitLen()-1 || p != p.Masked() && p.Contains(p.Addr().Next())
 }
 
 // CheckFloating requires each floating address to fit all data nodes of some site. chosen has the address that each data node

@@ -14,8 +14,6 @@ const (
 	maxWindowBytes  = 100
 )
 
-var weekdays = []string{"sun", "mon", "tue", "wed", "thu", "fri", "sat"}
-
 // Window is a maintenance window that recurs every week.
 type Window struct {
 	days   []string

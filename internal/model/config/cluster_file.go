@@ -170,6 +170,15 @@ func NodeName(host string) string {
 	return strings.ReplaceAll(name, "-", "_")
 }
 
+// NodeNameOf returns the name of the node that an operator means by text, which may be the name of its host. If no node can have that
+// name, it returns text, so that the refusal quotes what was typed.
+func NodeNameOf(text string) string {
+	if name := NodeName(text); cluster.ValidateNodeName(name) == nil {
+		return name
+	}
+	return text
+}
+
 // Topology returns the cluster's name and nodes on one line. Files with different topologies describe different clusters.
 func (f ClusterFile) Topology() string {
 	var b strings.Builder

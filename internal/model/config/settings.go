@@ -145,9 +145,13 @@ func (s setting) applyChange(current []string, c Change) ([]string, error) {
 	}
 	var items []string
 	for v := range strings.SplitSeq(c.Value, s.separator) {
-		if v = strings.Join(strings.Fields(v), " "); v != "" {
-			items = append(items, v)
+		if v = strings.Join(strings.Fields(v), " "); v == "" {
+			continue
 		}
+		if s.canonical != nil && !slices.Contains(current, v) {
+			v = s.canonical(v)
+		}
+		items = append(items, v)
 	}
 	switch c.Op {
 	case ChangeUnset:
@@ -201,7 +205,7 @@ func changeParameter(s *cluster.Settings, node, name string, c Change) error {
 		if *dst == nil {
 			*dst = map[string]string{}
 		}
-		(*dst)[name] = c.Value
+		(*dst)[name] = canonicalParameter(name, c.Value)
 	}
 	if node != "" {
 		putNode(s, node, n)
@@ -216,7 +220,7 @@ func changeMemory(s *cluster.Settings, node string, c Change) error {
 		if err := checkMemory(c.Value); err != nil {
 			return fmt.Errorf("memory: %w", err)
 		}
-		n.Memory = c.Value
+		n.Memory = CanonicalSize(c.Value)
 	case ChangeUnset:
 		n.Memory = ""
 	default:

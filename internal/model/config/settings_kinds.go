@@ -16,7 +16,8 @@ type setting struct {
 	separator string // between list items on the command line
 	get       func(cluster.Settings) []string
 	set       func(*cluster.Settings, []string) error
-	isRecent  func(value string) bool // reports whether an older pgha lacks the value; nil if it knows all values
+	isRecent  func(value string) bool  // reports whether an older pgha lacks the value; nil if it knows all values
+	canonical func(item string) string // returns a list's item as get would, so that any spelling adds or removes it; may be nil
 }
 
 // single defines a setting with one value. parse gets "" for the default.
@@ -35,7 +36,7 @@ func single[T any](key, help string, field func(*cluster.Settings) *T, parse fun
 func optional[T comparable](key, help string, field func(*cluster.Settings) *T, parse func(string) (T, error)) setting {
 	var off T
 	return single(key, help, field, func(v string) (T, error) {
-		if v == "" || v == "off" {
+		if v == "" || strings.EqualFold(v, "off") {
 			return off, nil
 		}
 		return parse(v)
@@ -73,6 +74,12 @@ func list[T any](key, help, separator string, field func(*cluster.Settings) *[]T
 		set: func(s *cluster.Settings, v []string) (err error) {
 			*field(s), err = parseAll(v, parse)
 			return err
+		},
+		canonical: func(item string) string {
+			if parsed, err := parse(item); err == nil {
+				return fmt.Sprint(parsed)
+			}
+			return item
 		},
 	}
 }
@@ -114,7 +121,7 @@ func NeedsOneVersion(before, next cluster.Settings) string {
 }
 
 func parseSwitch(key, v string) (bool, error) {
-	switch v {
+	switch strings.ToLower(v) {
 	case "on", "true", "yes":
 		return true, nil
 	case "off", "false", "no":

@@ -91,8 +91,16 @@ func parseAsync(v string) (bool, error) {
 	return parseSwitch("async", cmp.Or(v, "off"))
 }
 
+// ParseClientNetwork reads a network, or the address of one host. An address that ends in 0 is more likely a network without its length.
+func ParseClientNetwork(v string) (netip.Prefix, error) {
+	if a, err := netip.ParseAddr(v); err == nil && a.Zone() == "" && a.As16()[15] != 0 {
+		return a.Prefix(a.BitLen())
+	}
+	return netip.ParsePrefix(v)
+}
+
 func parseClients(v string) (netip.Prefix, error) {
-	p, err := netip.ParsePrefix(v)
+	p, err := ParseClientNetwork(v)
 	if err != nil || p.Addr().Is4In6() {
 		return p, fmt.Errorf("clients: %q is not a network: use a form such as 10.0.0.0/16, or 10.0.0.7/32 for one host", v)
 	}
@@ -126,6 +134,14 @@ func parseWindow(v string) (string, error) {
 	v = strings.Join(strings.Fields(v), " ")
 	if v == "" || v == "off" {
 		return "", nil
+	}
+	if _, err := cluster.ParseWindow(v); err == nil {
+		return v, nil
+	}
+	// Older nodes read the stored text, so it gets the only form that they know.
+	v = strings.NewReplacer(", ", ",", " - ", "-", " \u2013 ", "-", "\u2013", "-").Replace(v)
+	if days, rest, ok := strings.Cut(v, " "); ok {
+		v = cluster.CanonicalDays(days) + " " + rest
 	}
 	_, err := cluster.ParseWindow(v)
 	return v, err

@@ -33,7 +33,8 @@ func applyRequest(before settings.Stored, req api.BackupOnRequest, now time.Time
 		}
 		next.Settings.Store = store.String()
 	}
-	next.Settings.At, next.Settings.Full = cmp.Or(req.At, before.Settings.At), cmp.Or(req.Full, before.Settings.Full)
+	next.Settings.At = cmp.Or(req.At, before.Settings.At)
+	next.Settings.Full = cmp.Or(cluster.CanonicalDays(req.Full), before.Settings.Full)
 	next.Settings.KeepDays = cmp.Or(req.Keep, before.Settings.KeepDays)
 	if err := pgbackrest.CheckIdentity(store.Kind, req.Identity, req.ClientID, req.Key != ""); err != nil {
 		return refuse("%s", err)
