@@ -22,8 +22,12 @@ func (s Status) FailoverSummary() string {
 		switch {
 		case f.IsSwitchover() || s.At.Sub(f.At) > recentFailover:
 		case text == "":
-			text = fmt.Sprintf("Failed over from %s to %s at %s%s. %s",
-				f.From, f.To, TargetTime(promotedAt(f)), durationText(f), s.lossText(f))
+			opening := "Failed over"
+			if f.Drill {
+				opening = "Drill: failed over"
+			}
+			text = fmt.Sprintf("%s from %s to %s at %s%s. %s",
+				opening, f.From, f.To, TargetTime(promotedAt(f)), durationText(f), s.lossText(f))
 			if s.Leader != f.To {
 				text += " A later switchover made " + s.Leader + " the primary."
 			}

@@ -55,6 +55,7 @@ func (c *Contact) Text(name string, lease time.Duration, now time.Time) string {
 }
 
 // ContactText describes the hosts whose heartbeat gaps would have caused a failover under the "instant" profile, or returns "".
+// It names a profile that the operator has not chosen, so only the verbose status shows it.
 func (s Status) ContactText(now time.Time) string {
 	if s.Gate == nil || s.Gate.Contact > 0 || s.Gate.Alone != "" {
 		return "" // "instant" is active and did fail over

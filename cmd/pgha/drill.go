@@ -6,6 +6,7 @@ import (
 	"html/template"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -63,7 +64,7 @@ func runDrill(c *cli.Context) error {
 	if c.Bool("json") {
 		err = outputJSON(c, raw)
 	} else {
-		printDrill(c.App.Writer, r)
+		printDrill(c.App.Writer, r, isVerbose(c))
 	}
 	if path != "" {
 		err = errors.Join(err, writeDrillPage(path, r))
@@ -74,10 +75,22 @@ func runDrill(c *cli.Context) error {
 	return err
 }
 
-func printDrill(w io.Writer, r api.DrillReport) {
+// briefDrillRows returns the labels of the rows that a reader needs without --verbose.
+func briefDrillRows(r api.DrillReport) []string {
+	labels := []string{"Fault", "Downtime (RTO)", "Data loss (RPO)", "Redundancy"}
+	if r.Application == nil {
+		labels = append(labels, "Cluster recovery")
+	}
+	return labels
+}
+
+// printDrill prints the report, and last the verdict. A failed drill has all its rows, because they may explain the failure.
+func printDrill(w io.Writer, r api.DrillReport, verbose bool) {
 	fmt.Fprintln(w)
 	for _, row := range r.Rows() {
-		fmt.Fprintf(w, "%-17s %s\n", row[0], api.Printable(row[1]))
+		if verbose || !r.Passed || slices.Contains(briefDrillRows(r), row[0]) {
+			fmt.Fprintf(w, "%-17s %s\n", row[0], api.Printable(row[1]))
+		}
 	}
 	list := func(title string, lines []string) {
 		fmt.Fprintf(w, "\n%s\n", title)
@@ -85,8 +98,20 @@ func printDrill(w io.Writer, r api.DrillReport) {
 			fmt.Fprintf(w, "  %s\n", api.Printable(line))
 		}
 	}
-	list("Not proven by this drill:", r.NotProven)
-	list(r.Verdict(), r.Failures)
+	if verbose {
+		list("Not proven by this drill:", r.NotProven)
+	} else {
+		fmt.Fprintln(w, "\nThe drill has used its own client: check that your applications reconnected.")
+		if r.Replication == "async" {
+			fmt.Fprintln(w, "Replication is asynchronous, so they may have lost commits.")
+		}
+		fmt.Fprintln(w, "With --verbose or --output, a drill lists all that it does not prove.")
+	}
+	if r.Passed {
+		list(fmt.Sprintf("%s: %s took over from %s, and stays the primary.", r.Verdict(), r.NewPrimary, r.OldPrimary), nil)
+	} else {
+		list(r.Verdict(), r.Failures)
+	}
 }
 
 // writeDrillPage never replaces a file, which may be the only record of an earlier drill.

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"pgha/api"
 )
@@ -42,7 +43,7 @@ func TestDrillTextNamesRoute(t *testing.T) {
 			t.Fatal(err)
 		}
 		var out strings.Builder
-		printDrill(&out, r)
+		printDrill(&out, r, true)
 		text := strings.Join(strings.Fields(out.String()), " ")
 		for _, want := range []string{"Route " + c.route, "Downtime (RTO) " + c.downtime, "Cluster recovery 2.50 s"} {
 			if !strings.Contains(text, want) {
@@ -50,4 +51,17 @@ func TestDrillTextNamesRoute(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestDrillScreen(t *testing.T) {
+	at := time.Date(2027, 1, 2, 14, 30, 5, 0, time.UTC)
+	r := api.DrillReport{
+		Passed: true, Cluster: "main", Started: at, Actor: "jane", Version: "0.7.0", Profile: "fast", Replication: "sync",
+		Fault: api.DrillIsolate, OldPrimary: "db1", NewPrimary: "db2", Downtime: 2810 * time.Millisecond, DowntimeStart: at,
+		Application:  &api.DrillApplication{Route: api.RouteFloating, Resumed: true, Downtime: 3520 * time.Millisecond, DowntimeStart: at},
+		Acknowledged: 1412, Lost: new(0), FencingMargin: new(410 * time.Millisecond), RedundantAfter: new(24300 * time.Millisecond),
+	}
+	var out strings.Builder
+	printDrill(&out, r, false)
+	checkScreen(t, "drill", out.String())
 }

@@ -112,7 +112,7 @@ func printStatus(w io.Writer, s api.Status, verbose bool) {
 			printLine("Last     %s %s", api.FailoverNoun(last), describe(last))
 		}
 	}
-	if text := s.ContactText(time.Now()); text != "" {
+	if text := s.ContactText(time.Now()); text != "" && verbose {
 		printLine("Stalls   %s", text)
 	}
 	if s.Health != api.Unknown && s.Leader != "" && (s.Backups == nil || !s.Backups.On) {

@@ -114,6 +114,8 @@ type Failover struct {
 	Loss    Loss `json:"loss,omitempty"`
 	// Returned is set if From never served, so that To was the last primary.
 	Returned bool `json:"returned,omitempty"`
+	// Drill is set if pgha drill caused the failover. The drill adds it to the stored record.
+	Drill bool `json:"drill,omitempty"`
 	// The durations of the consecutive phases.
 	Detect  time.Duration `json:"detect"`  // until a renewal was overdue
 	Fence   time.Duration `json:"fence"`   // until the old owner's gate was certainly closed

@@ -94,6 +94,7 @@ type observation struct {
 	nodeWork           []string  // nodes in maintenance or with a host event
 	unsettled          []string  // nodes whose own conditions are unknown: unreachable, or just started
 	drillFrom, drillTo time.Time
+	drillFault         bool // a drill disturbs this node now
 	emergencies        []emergency
 }
 
@@ -111,7 +112,7 @@ func (o observation) isPlanned(c api.Condition) bool {
 
 // hides reports whether c could be missing from the status although it persists.
 func (o observation) hides(c api.Condition) bool {
-	if !o.serves() || followsPrimary(c) && o.hasNewPrimary() {
+	if o.drillFault || !o.serves() || followsPrimary(c) && o.hasNewPrimary() {
 		return true
 	}
 	class := c.Code.Info().Class
@@ -180,6 +181,9 @@ func track(before map[string]problem, o observation) map[string]problem {
 			after[key] = p
 		}
 	}
+	if o.drillFault { // the time until a problem is due starts after the fault
+		return after
+	}
 	for _, c := range o.status.Conditions {
 		key := problemKey(c)
 		if key == keyOutage {
@@ -214,7 +218,7 @@ type decision struct {
 func decideMessages(sent history, problems map[string]problem, o observation) decision {
 	s, d := o.status, decision{sent: history{}}
 	d.sent.merge(sent)
-	if decideSender(s) != s.SeenBy {
+	if decideSender(s) != s.SeenBy || o.drillFault {
 		return d
 	}
 	if slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == s.SeenBy && m.Remote }) {

@@ -79,6 +79,8 @@ func TestDecideMessages(t *testing.T) {
 	index, formerIndex := raise(api.CodeInvalidIndex, "n1"), raise(api.CodeInvalidIndex, "n2")
 	blocks := func(w *world) { w.status.Conditions[0].BlocksWrites = true }
 	drill := func(w *world) { w.drillFrom, w.drillTo = tuesday, tuesday.Add(2*m) }
+	isolated := during(0, 40*s, func(w *world) { w.drillFault = true })
+	endlessDrill := func(w *world) { w.drillFrom, w.drillTo = tuesday, w.status.At }
 	failover := func(at time.Duration, planned bool) change {
 		f := gate.Failover{At: tuesday.Add(at), From: "n2", To: "n1", Planned: planned, Loss: gate.LossNone}
 		return during(at, week, func(w *world) { w.status.Gate = &api.GateStatus{Failovers: []gate.Failover{f}} })
@@ -93,35 +95,41 @@ func TestDecideMessages(t *testing.T) {
 		changes []change
 		want    string
 	}{
-		"note":              {[]change{raise(api.CodeSettingsPending, "n1")}, ""},
-		"lock queue":        {[]change{during(0, m, raise(api.CodeLockQueue, "n1"))}, "PROBLEM@30s RESOLVED@1m10s"},
-		"acknowledged":      {[]change{index, during(5*m, 30*m, acknowledged)}, "PROBLEM@2m0s PROBLEM@32m0s"},
-		"moved finding":     {[]change{during(0, 5*m, formerIndex), failover(5*m, true), during(6*m, week, index)}, "PROBLEM@2m0s"},
-		"short problem":     {[]change{during(0, m, down)}, ""},
-		"grouped":           {[]change{during(0, 5*m, down, disk)}, "PROBLEM@2m0s RESOLVED@5m10s"},
-		"flapping":          {[]change{during(0, m, down), during(m+10*s, week, down)}, "PROBLEM@2m0s"},
-		"worse":             {[]change{raise(api.CodeWraparound, "n1"), during(5*m, 6*m, worse)}, "PROBLEM@2m0s PROBLEM@5m0s"},
-		"changing outage":   {[]change{during(0, 20*s, outage), during(20*s, week, raise(api.CodeQuorumLost, ""))}, "PROBLEM@30s"},
-		"read-only, outage": {[]change{raise(api.CodeReadOnly, "n1"), blocks, during(m, week, outage)}, "PROBLEM@30s PROBLEM@1m30s"},
-		"hidden by outage":  {[]change{during(0, 5*m, disk), during(5*m, week, outage)}, "PROBLEM@2m0s PROBLEM@5m30s"},
-		"hidden node":       {[]change{during(0, 5*m, disk), unsettled}, "PROBLEM@2m0s"},
-		"hidden time":       {[]change{during(0, s, disk), unsettled, during(9*m, 10*m, disk)}, ""},
-		"restart":           {[]change{down, during(5*m, 6*m, restart)}, "PROBLEM@2m0s"},
-		"end at a restart":  {[]change{during(0, 5*m, down), during(5*m, 6*m, restart)}, "PROBLEM@2m0s RESOLVED@5m0s"},
-		"replica":           {[]change{replica, disk, failover(m, false)}, ""},
-		"new sender":        {[]change{during(0, 3*m, replica), sentByPeer, during(0, 5*m, disk)}, "RESOLVED@5m10s"},
-		"planned":           {[]change{during(0, 20*m, work), during(0, 21*m, down)}, ""},
-		"left by work":      {[]change{during(0, 20*m, work), down}, "PROBLEM@21m50s"},
-		"endless work":      {[]change{maintenance("n2"), down, raise(api.CodeCommitsAtRisk, "")}, "PROBLEM@1h0m0s"},
-		"work elsewhere":    {[]change{maintenance("n3"), down}, "PROBLEM@2m0s"},
-		"unrelated to work": {[]change{work, disk}, "PROBLEM@2m0s"},
-		"outage in work":    {[]change{work, outage}, "PROBLEM@30s"},
-		"failover in work":  {[]change{work, failover(m, false)}, "FAILOVER@1m0s"},
-		"old failover":      {[]change{failover(-m, false)}, ""},
-		"switchover":        {[]change{failover(m, true)}, ""},
-		"drill":             {[]change{drill, failover(m, false)}, "DRILL@1m0s"},
-		"second in a drill": {[]change{drill, failover(m, false), second}, "DRILL@1m0s FAILOVER@1m30s"},
-		"after a drill":     {[]change{drill, failover(3*m, false)}, "FAILOVER@3m0s"},
+		"note":               {[]change{raise(api.CodeSettingsPending, "n1")}, ""},
+		"lock queue":         {[]change{during(0, m, raise(api.CodeLockQueue, "n1"))}, "PROBLEM@30s RESOLVED@1m10s"},
+		"acknowledged":       {[]change{index, during(5*m, 30*m, acknowledged)}, "PROBLEM@2m0s PROBLEM@32m0s"},
+		"moved finding":      {[]change{during(0, 5*m, formerIndex), failover(5*m, true), during(6*m, week, index)}, "PROBLEM@2m0s"},
+		"short problem":      {[]change{during(0, m, down)}, ""},
+		"grouped":            {[]change{during(0, 5*m, down, disk)}, "PROBLEM@2m0s RESOLVED@5m10s"},
+		"flapping":           {[]change{during(0, m, down), during(m+10*s, week, down)}, "PROBLEM@2m0s"},
+		"worse":              {[]change{raise(api.CodeWraparound, "n1"), during(5*m, 6*m, worse)}, "PROBLEM@2m0s PROBLEM@5m0s"},
+		"changing outage":    {[]change{during(0, 20*s, outage), during(20*s, week, raise(api.CodeQuorumLost, ""))}, "PROBLEM@30s"},
+		"read-only, outage":  {[]change{raise(api.CodeReadOnly, "n1"), blocks, during(m, week, outage)}, "PROBLEM@30s PROBLEM@1m30s"},
+		"hidden by outage":   {[]change{during(0, 5*m, disk), during(5*m, week, outage)}, "PROBLEM@2m0s PROBLEM@5m30s"},
+		"hidden node":        {[]change{during(0, 5*m, disk), unsettled}, "PROBLEM@2m0s"},
+		"hidden time":        {[]change{during(0, s, disk), unsettled, during(9*m, 10*m, disk)}, ""},
+		"restart":            {[]change{down, during(5*m, 6*m, restart)}, "PROBLEM@2m0s"},
+		"end at a restart":   {[]change{during(0, 5*m, down), during(5*m, 6*m, restart)}, "PROBLEM@2m0s RESOLVED@5m0s"},
+		"replica":            {[]change{replica, disk, failover(m, false)}, ""},
+		"new sender":         {[]change{during(0, 3*m, replica), sentByPeer, during(0, 5*m, disk)}, "RESOLVED@5m10s"},
+		"planned":            {[]change{during(0, 20*m, work), during(0, 21*m, down)}, ""},
+		"left by work":       {[]change{during(0, 20*m, work), down}, "PROBLEM@21m50s"},
+		"endless work":       {[]change{maintenance("n2"), down, raise(api.CodeCommitsAtRisk, "")}, "PROBLEM@1h0m0s"},
+		"work elsewhere":     {[]change{maintenance("n3"), down}, "PROBLEM@2m0s"},
+		"unrelated to work":  {[]change{work, disk}, "PROBLEM@2m0s"},
+		"outage in work":     {[]change{work, outage}, "PROBLEM@30s"},
+		"failover in work":   {[]change{work, failover(m, false)}, "FAILOVER@1m0s"},
+		"old failover":       {[]change{failover(-m, false)}, ""},
+		"switchover":         {[]change{failover(m, true)}, ""},
+		"drill":              {[]change{drill, failover(m, false)}, "DRILL@1m0s"},
+		"second in a drill":  {[]change{drill, failover(m, false), second}, "DRILL@1m0s FAILOVER@1m30s"},
+		"isolated by drill":  {[]change{drill, isolated, during(0, m, outage)}, ""},
+		"outage in a drill":  {[]change{drill, during(0, m, outage)}, "DRILL@30s RESOLVED@1m10s"},
+		"left by a drill":    {[]change{drill, isolated, outage}, "DRILL@1m10s PROBLEM@2m30s"},
+		"endless drill":      {[]change{endlessDrill, outage}, "DRILL@30s PROBLEM@1h0m30s"},
+		"disk in a drill":    {[]change{drill, disk}, "PROBLEM@2m0s"},
+		"outage after drill": {[]change{drill, during(2*m, week, outage)}, "PROBLEM@2m30s"},
+		"after a drill":      {[]change{drill, failover(3*m, false)}, "FAILOVER@3m0s"},
 	} {
 		if got, _ := simulate(2*time.Hour, c.changes...); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)

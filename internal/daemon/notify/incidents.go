@@ -18,7 +18,7 @@ const (
 func (d *decision) addProblems(problems map[string]problem, o observation) {
 	add := func(kind string, conditions api.Conditions) {
 		if len(conditions) > 0 {
-			d.messages = append(d.messages, conditionsMessage(o.status, kind, conditions))
+			d.messages = append(d.messages, o.markDrill(conditionsMessage(o.status, kind, conditions)))
 		}
 	}
 	add(kindResolved, d.sent.closeEnded(problems, o)) // first, so that a consequence that outlasts its cause is news at once
@@ -40,7 +40,9 @@ func (h history) openDue(problems map[string]problem, o observation) (news, remi
 	if remind {
 		h.put(datedKey(kindReminder, now), now, nil)
 	}
-	isUnsent := func(key string) bool { return h[key].Open == nil || isWorse(present[key], *h[key].Open) }
+	isUnsent := func(key string) bool {
+		return h[key].Open == nil || isWorse(present[key], *h[key].Open) || o.outlastsDrill(h[key])
+	}
 	isNews := func(key string) bool {
 		return problems[key].isDue(now) && isUnsent(key) && !h.covers(problems[key], problems, o)
 	}

@@ -160,7 +160,7 @@ func (m *Manager) observe(ctx context.Context, s api.Status, enabled time.Time) 
 	}
 	o := observation{
 		status: s, enabled: enabled, drillFrom: m.drillFrom, drillTo: m.drillTo, emergencies: m.recentEmergencies(),
-		started:     m.started,
+		started: m.started, drillFault: m.n.HasDrillFault(),
 		clusterWork: mayStopNodes(lock.Kind) || s.Conditions.Has(api.CodeRollingMaintenance),
 	}
 	for _, member := range s.Members {

@@ -78,7 +78,7 @@ func (q *queue) dropEnded(sent history, problems map[string]problem, o observati
 			continue
 		}
 		if len(current) < len(m.Conditions) {
-			*m = conditionsMessage(o.status, m.Kind, current)
+			*m = o.markDrill(conditionsMessage(o.status, m.Kind, current))
 		}
 		return !wait
 	}

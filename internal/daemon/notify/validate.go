@@ -29,22 +29,33 @@ const (
 	tlsNone     = "none"
 )
 
-var kinds = []string{api.NotifyTeams, api.NotifySlack, api.NotifyNtfy, api.NotifyWebhook, api.NotifyMail, api.NotifyPing}
+// Kinds lists the kinds of targets.
+var Kinds = []string{api.NotifyTeams, api.NotifySlack, api.NotifyNtfy, api.NotifyWebhook, api.NotifyMail, api.NotifyPing}
 
 var (
 	headerPattern         = regexp.MustCompile(`^[\w-]+: *[!-~][ -~]*$`)
 	reservedHeaderPattern = regexp.MustCompile(`(?i)^(host|connection|transfer-encoding|content-[\w-]+):`)
 )
 
-var errBadName = errors.New("the name of a target must be 1 to 63 lower-case letters, digits and hyphens")
+var errBadName = errors.New("the name of a target must be 1 to 31 characters from a-z, 0-9 and _, beginning with a letter")
+
+// ValidateKindAndName is the part of [Validate] that a command can run before it asks for the rest.
+func ValidateKindAndName(t api.NotifyTarget) error {
+	if !slices.Contains(Kinds, t.Kind) {
+		return errors.New("the kind of a target must be " + api.OrList(Kinds))
+	}
+	if cluster.ValidateName("name", t.Name) != nil {
+		return errBadName
+	}
+	return nil
+}
 
 // Validate checks a target. Its errors quote no input, because a secret may have been given in the wrong place.
 func Validate(t api.NotifyTarget) error {
+	if err := ValidateKindAndName(t); err != nil {
+		return err
+	}
 	switch {
-	case !slices.Contains(kinds, t.Kind):
-		return errors.New("the kind of a target must be " + api.OrList(kinds))
-	case cluster.ValidateName("name", t.Name) != nil:
-		return errBadName
 	case len(t.CA) > maxCA || t.CA != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(t.CA)):
 		return fmt.Errorf("--ca-file must hold PEM certificates of at most %d kB", maxCA>>10)
 	case t.Kind == api.NotifyMail && (t.Mail == nil || t.URL != "" || t.Proxy != "" || t.Header != ""):

@@ -45,6 +45,9 @@ func crashJob(n *node.Node, watcher *postgres.Watcher) schedule.Job {
 		})
 		history.advance(time.Now(), readOOMKills())
 		for _, c := range crashes {
+			if c.postmaster == 0 && n.HasDrillFault() { // the drill has killed the postmaster
+				continue
+			}
 			what := history.add(c)
 			n.Emergency(api.EventFault, what, history.remedy())
 		}

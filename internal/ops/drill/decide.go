@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 )
 
@@ -100,6 +101,16 @@ func notProven(r api.DrillReport) []string {
 	return append(limits, "That your applications have the printed settings, and reconnect.",
 		"That the times are the same under another load.",
 		"That a backup can be restored now: the restore check is not part of the drill.")
+}
+
+// findOwnFailover returns the first failover from the old primary after the fault. A drill causes only one, so a later one is real.
+func findOwnFailover(newestFirst []gate.Failover, epochBefore uint64, old string) (gate.Failover, bool) {
+	for _, f := range slices.Backward(newestFirst) {
+		if f.Epoch > epochBefore {
+			return f, f.From == old
+		}
+	}
+	return gate.Failover{}, false
 }
 
 // longestGap returns the longest time without an answer, from the first answer until end.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/gate"
 )
 
 func TestDecideFailures(t *testing.T) {
@@ -62,6 +63,15 @@ func TestLongestGap(t *testing.T) {
 	for _, c := range []struct{ end, gap, start int64 }{{6, 3, 2}, {15, 10, 5}} {
 		if gap, start := longestGap(answers, time.Unix(c.end, 0)); int64(gap.Seconds()) != c.gap || start.Unix() != c.start {
 			t.Errorf("%+v: got %s from %d", c, gap, start.Unix())
+		}
+	}
+}
+
+func TestFindOwnFailover(t *testing.T) {
+	records := []gate.Failover{{Epoch: 7, From: "n1"}, {Epoch: 6, From: "n2"}, {Epoch: 5, From: "n1"}, {Epoch: 3, From: "n1"}}
+	for before, want := range map[uint64]uint64{3: 5, 4: 5, 5: 0, 6: 7, 7: 0} {
+		if f, found := findOwnFailover(records, before, "n1"); found != (want != 0) || found && f.Epoch != want {
+			t.Errorf("after epoch %d: got epoch %d (%t), want %d", before, f.Epoch, found, want)
 		}
 	}
 }

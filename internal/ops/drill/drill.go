@@ -123,6 +123,9 @@ func (d *drill) inject(ctx context.Context) error {
 		return fmt.Errorf("%s has become the primary: repeat the drill", s.Leader)
 	}
 	d.steps.Report("measuring. %s", describeFault(d.req, s))
+	if s.Gate != nil {
+		go d.markFailover(ctx, s.Gate.Epoch)
+	}
 	d.steps.IfAborted("the drill has no result, and an injected fault ends automatically: see pgha status")
 	switch d.req.Fault {
 	case api.DrillSwitchover:
@@ -131,6 +134,16 @@ func (d *drill) inject(ctx context.Context) error {
 		_, err = faultTask.RunOn(ctx, d.n, d.old, faultRequest{Isolation: isolationTime(s)})
 	}
 	return err
+}
+
+// markFailover marks the record of the drill's failover for the status, once the new primary has stored it.
+func (d *drill) markFailover(ctx context.Context, epochBefore uint64) {
+	const recent = 5
+	await(ctx, d.req.Timeout(), func(ctx context.Context) bool {
+		f, found := findOwnFailover(d.n.Failovers(ctx, recent), epochBefore, d.old.Name)
+		f.Drill = true
+		return found && d.n.RecordFailover(ctx, f) == nil
+	})
 }
 
 func (d *drill) replicaHasRows(ctx context.Context) (found bool) {

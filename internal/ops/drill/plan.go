@@ -76,13 +76,26 @@ func plan(ctx context.Context, n *node.Node, req api.DrillRequest) (api.Plan, er
 			"A replica is promoted and stays the primary. " + s.Leader + " rejoins as a replica.",
 		},
 		Clients: "Writes stop until the promotion, sessions are closed, and open transactions are rolled back.",
-		Warning: "The rows of unlogged tables are lost. Until " + s.Leader + " has rejoined, a second failure may not be survivable.",
+		Warning: "Until " + s.Leader + " has rejoined, a second failure may not be survivable.",
 	}
 	if n.World().Settings.Pooler != "" {
 		p.Steps[0] += " It logs in through the pooler as the temporary role " + poolerRole + "."
+	}
+	if mayHaveUnloggedTables(ctx, n, s.Leader) {
+		p.Warning = "The rows of unlogged tables are lost. " + p.Warning
 	}
 	if canLoseCommits(req, s) {
 		p.Warning = asyncWarning + " " + p.Warning
 	}
 	return p, nil
+}
+
+// mayHaveUnloggedTables is false only if the primary has searched all its databases and found none.
+func mayHaveUnloggedTables(ctx context.Context, n *node.Node, primary string) bool {
+	m, err := n.Member(primary)
+	if err != nil {
+		return true
+	}
+	r, err := n.FetchReport(ctx, m)
+	return err != nil || r.Unlogged.Count > 0 || r.Unseen > 0 || len(r.Silent) > 0
 }

@@ -27,6 +27,8 @@ const (
 	maxIsolation = 2 * time.Minute
 	// isolationDelay lets the task's response leave the host.
 	isolationDelay = 500 * time.Millisecond
+	// crashNoticeTime lets the daemon read about the crash in PostgreSQL's log.
+	crashNoticeTime = 20 * time.Second
 )
 
 type faultRequest struct {
@@ -101,12 +103,14 @@ func (p *probe) inject(ctx context.Context, req faultRequest) (none node.None, e
 	case p.started.IsZero():
 		return none, cluster.Errorf(cluster.CodeConflict, "no drill is running on %s: repeat the command", p.n.Config.Name)
 	case fault == api.DrillCrash:
+		p.n.ExpectDrillFault(crashNoticeTime)
 		return none, postgres.Kill(ctx, p.n.Config.Postgres.DataDir)
 	case fault == api.DrillIsolate:
 		d := min(req.Isolation, maxIsolation)
 		if err := kernel.Isolate(nil, d); err != nil { // a later error could not be returned
 			return none, err
 		}
+		p.n.ExpectDrillFault(isolationDelay + d)
 		time.AfterFunc(isolationDelay, func() {
 			if err := kernel.Isolate(clusterPorts(p.n.World()), d); err != nil {
 				p.n.Log.Error("the drill cannot isolate this node", "err", err)
