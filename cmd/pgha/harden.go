@@ -1,12 +1,10 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -34,17 +32,18 @@ func hardenCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "harden",
 		Usage: "harden this host's OS for an audit, or revert the hardening",
-		Description: "Applies to this host only, and needs root and " + host.SupportedSystems() + ".\n" +
+		Description: "Hardens this host, and needs root and " + host.SupportedSystems() + ".\n" +
+			"The rules for PostgreSQL change its settings on all nodes.\n" +
 			"check and plan change nothing. apply saves the original state; revert restores it exactly.",
 		Subcommands: []*cli.Command{
 			{Name: "check", Usage: "check each rule; exit status 2 if any fails",
-				Flags: []cli.Flag{profileFlag, ruleFlag, jsonFlag}, Action: runHardenCheck},
+				Flags: []cli.Flag{profileFlag, ruleFlag, jsonFlag, verboseFlag}, Action: runHardenCheck},
 			{Name: "plan", Usage: "show what apply would change, as a diff",
 				Flags: []cli.Flag{profileFlag, ruleFlag, jsonFlag, hardenForceFlag}, Action: runHardenPlan},
 			{Name: "apply", Usage: "enforce the rules and save the original state",
 				Flags: []cli.Flag{profileFlag, ruleFlag, yesFlag, jsonFlag, hardenForceFlag, dryRunFlag}, Action: runHardenApply},
 			{Name: "revert", Usage: "restore the exact state before apply",
-				Flags: []cli.Flag{ruleFlag, yesFlag, hardenForceFlag}, Action: runHardenRevert},
+				Flags: []cli.Flag{ruleFlag, yesFlag, hardenForceFlag, verboseFlag}, Action: runHardenRevert},
 			{Name: "show", Usage: "explain a rule's purpose, references and side effects; without ID, list all",
 				ArgsUsage: "[ID]", Flags: []cli.Flag{jsonFlag}, Action: runHardenShow},
 		},
@@ -79,7 +78,11 @@ func hardenHost(c *cli.Context) (*harden.Host, harden.Options, error) {
 		_, _, err := runOperation(ctx, api.OpConfig, req, 5*time.Minute, stepPrinter(isVerbose(c), p.printf))
 		return err
 	})
-	o.Logf = p.printf
+	if isVerbose(c) || c.Command.Name == "revert" { // only the steps of a revert name a directory that it has kept
+		o.Logf = p.printf
+	} else {
+		o.OnRule = func(r harden.Rule) { p.printf("hardening: %s", r.Group) }
+	}
 	return h, o, nil
 }
 
@@ -105,11 +108,8 @@ func runHardenCheck(c *cli.Context) error {
 	if c.Bool("json") {
 		err = outputJSON(c, hardenReport{report, drift})
 	} else {
-		printHardenReport(c.App.Writer, report)
-		for _, f := range drift {
-			fmt.Fprintf(c.App.Writer, "changed since apply: %s (%s)\n", f.Text, strings.Join(f.Rules, ", "))
-		}
 		printBenchmarkNote(c.App.Writer)
+		hardenView{o, isVerbose(c)}.printCheck(c.App.Writer, report, drift)
 	}
 	if err == nil && !report.IsCompliant() {
 		err = exitError{code: exitHardenViolations}
@@ -122,33 +122,6 @@ func printBenchmarkNote(w io.Writer) {
 	if host.LocalSystem().ID == host.Ubuntu {
 		fmt.Fprintln(w, "The rules cite the CIS benchmarks for Debian; those for Ubuntu use other numbers.")
 	}
-}
-
-var hardenStatusLabels = map[harden.Status]string{harden.Noncompliant: "WRONG", harden.Conflict: "CHANGED", harden.Failed: "FAILED"}
-
-func printHardenReport(w io.Writer, report harden.Report) {
-	for _, r := range report.Results {
-		label := cmp.Or(hardenStatusLabels[r.Status], string(r.Status))
-		fmt.Fprintf(w, "%-8s %-32s %s\n", label, r.ID, r.Title)
-		if r.Status != harden.Applied {
-			for i := range r.Found {
-				fmt.Fprintf(w, "%9sfound %s; wanted %s\n", "", r.Found[i], r.Wanted[i])
-			}
-		}
-		if r.Note != "" {
-			fmt.Fprintf(w, "%9s%s\n", "", strings.ReplaceAll(strings.TrimSpace(r.Note), "\n", "\n         "))
-		}
-		if r.Reboot {
-			fmt.Fprintf(w, "%9sfully in force after the next boot\n", "")
-		}
-	}
-	var counts []string
-	for _, s := range []harden.Status{harden.OK, harden.Applied, harden.Noncompliant, harden.Conflict, harden.Failed, harden.Skipped} {
-		if n := report.Count(s); n > 0 {
-			counts = append(counts, fmt.Sprintf("%d %s", n, s))
-		}
-	}
-	fmt.Fprintf(w, "%d rules: %s\n", len(report.Results), strings.Join(counts, ", "))
 }
 
 func runHardenPlan(c *cli.Context) error {
@@ -200,8 +173,9 @@ func runHardenApply(c *cli.Context) error {
 	if err := harden.CheckConflicts(changes); err != nil {
 		return err
 	}
+	view := hardenView{o, isVerbose(c)}
 	if len(changes) > 0 {
-		if err := confirmAndOutlive(c.Context, c.Bool("yes"), hardenQuestion(changes, report)); err != nil {
+		if err := confirmAndOutlive(c.Context, c.Bool("yes"), view.applyQuestion(changes, report)); err != nil {
 			return err
 		}
 		if report, err = harden.Apply(c.Context, h, o); err != nil {
@@ -211,9 +185,7 @@ func runHardenApply(c *cli.Context) error {
 	if c.Bool("json") {
 		err = outputJSON(c, hardenReport{Report: report})
 	} else {
-		report.Results = slices.DeleteFunc(report.Results,
-			func(r harden.Result) bool { return r.Status == harden.OK || r.Status == harden.Skipped })
-		printHardenReport(c.App.Writer, report)
+		view.printApplied(c.App.Writer, report)
 	}
 	switch {
 	case err != nil:
@@ -224,23 +196,6 @@ func runHardenApply(c *cli.Context) error {
 		return exitError{code: exitHardenViolations}
 	}
 	return nil
-}
-
-// hardenQuestion lists the rules that apply will enforce, with their side effects.
-func hardenQuestion(changes []harden.Change, report harden.Report) string {
-	var out strings.Builder
-	out.WriteString("This changes:\n")
-	for _, r := range report.Results {
-		if r.Status != harden.Noncompliant {
-			continue
-		}
-		fmt.Fprintf(&out, "  %-32s %s\n", r.ID, r.Title)
-		if rule, err := harden.Find(r.ID); err == nil && rule.Risk != "" {
-			fmt.Fprintf(&out, "  %-32s   notice: %s\n", "", rule.Risk)
-		}
-	}
-	fmt.Fprintf(&out, "%d changes; pgha harden plan shows each, pgha harden revert undoes them.\nContinue?", len(changes))
-	return out.String()
 }
 
 func runHardenRevert(c *cli.Context) error {
@@ -256,14 +211,20 @@ func runHardenRevert(c *cli.Context) error {
 		return harden.ErrNoRecord
 	}
 	ids := o.IDs
+	if err := harden.CheckApplied(ids, applied); err != nil {
+		return err
+	}
 	if len(ids) == 0 {
 		ids = applied
 	}
-	question := fmt.Sprintf("This restores what was there before these rules were applied:\n  %s\nContinue?", strings.Join(ids, "\n  "))
-	if err := confirmAndOutlive(c.Context, c.Bool("yes"), question); err != nil {
+	if err := confirmAndOutlive(c.Context, c.Bool("yes"), hardenView{o, isVerbose(c)}.revertQuestion(ids)); err != nil {
 		return err
 	}
-	return harden.Revert(c.Context, h, o)
+	if err := harden.Revert(c.Context, h, o); err != nil {
+		return err
+	}
+	fmt.Fprintf(c.App.Writer, "Reverted %s.\n", describeScope(ids))
+	return nil
 }
 
 func runHardenShow(c *cli.Context) error {

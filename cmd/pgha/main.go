@@ -233,6 +233,9 @@ func addCommonFlags(c *cli.Command) {
 	if !slices.Contains(c.Flags, cli.Flag(yesFlag)) {
 		c.Flags = append(c.Flags, hiddenYesFlag)
 	}
+	if slices.Contains(c.Flags, cli.Flag(verboseFlag)) {
+		return
+	}
 	if c.Name == "status" || slices.Contains(c.Flags, cli.Flag(dryRunFlag)) {
 		c.Flags = append(c.Flags, verboseFlag)
 	} else {

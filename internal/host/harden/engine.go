@@ -16,6 +16,8 @@ type Options struct {
 	Force   bool     // Apply, Revert: proceed despite external changes
 	// Logf, if not nil, reports each step.
 	Logf func(format string, args ...any)
+	// OnRule, if not nil, is called before Apply enforces a rule.
+	OnRule func(Rule)
 }
 
 func (o Options) logf(format string, args ...any) {
@@ -359,6 +361,9 @@ func Apply(ctx context.Context, h *Host, o Options) (Report, error) {
 		}
 		items, result := h.checkRule(ctx, rule)
 		if result.Status == Noncompliant {
+			if o.OnRule != nil {
+				o.OnRule(rule)
+			}
 			r.items[rule.ID] = items
 			r.applyRule(rule, &result)
 		}

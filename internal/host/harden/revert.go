@@ -144,14 +144,8 @@ func Revert(ctx context.Context, h *Host, o Options) error {
 	}
 	appliedIDs := r.record.ruleIDs()
 	ids := o.IDs
-	for _, id := range ids {
-		if slices.Contains(appliedIDs, id) {
-			continue
-		}
-		if _, err := Find(id); err != nil {
-			return err
-		}
-		return fmt.Errorf("rule %s has changed nothing on this host: there is nothing to revert", id)
+	if err := CheckApplied(ids, appliedIDs); err != nil {
+		return err
 	}
 	if len(ids) == 0 {
 		ids = appliedIDs
@@ -171,6 +165,20 @@ func Revert(ctx context.Context, h *Host, o Options) error {
 	}
 	r.Host.invalidateCache()
 	return errors.Join(append(errs, r.validateAndReload())...)
+}
+
+// CheckApplied refuses to revert a rule that is not among the [AppliedRules].
+func CheckApplied(ids, applied []string) error {
+	for _, id := range ids {
+		if slices.Contains(applied, id) {
+			continue
+		}
+		if _, err := Find(id); err != nil {
+			return err
+		}
+		return fmt.Errorf("rule %s has changed nothing on this host: there is nothing to revert", id)
+	}
+	return nil
 }
 
 // checkUnchanged fails if a resource of the given rules was changed externally, unless Force is set.
@@ -272,7 +280,7 @@ func (e *engine) revertParent(saved *entry) error {
 		return fmt.Errorf("list %s: %w", saved.Path, err)
 	}
 	if len(names) > 0 {
-		e.logf("%s was kept: it contains %s, which pgha did not create", saved.Path, filepath.Join(saved.Path, names[0].Name()))
+		e.logf("note: %s was kept: it contains %s, which pgha did not create", saved.Path, filepath.Join(saved.Path, names[0].Name()))
 		return e.record.drop(saved.Key)
 	}
 	if err := e.writeState(saved.Path, *saved.Original); err != nil {

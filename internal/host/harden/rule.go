@@ -37,6 +37,7 @@ type Rule struct {
 	Profile Profile  `json:"profile"`          // lowest profile that includes the rule
 	Risk    string   `json:"risk,omitempty"`   // noticeable side effects, if any
 	Reboot  bool     `json:"reboot,omitempty"` // fully in force after the next boot only
+	Group   string   `json:"-"`                // the subject, such as "SSH server"
 
 	// SkipReason, if not nil, returns why the rule does not apply to the host, or "" if it does.
 	SkipReason func(*Host) string `json:"-"`
@@ -69,25 +70,32 @@ func skipWithout(path, reason string) func(*Host) string {
 
 // ruleGroups lists the rules in the order in which they are applied.
 var ruleGroups = []func() []Rule{
-	sysctlRules,
-	moduleRules,
-	coreDumpRules,
-	mountRules,
-	apparmorRules,
-	bannerRules,
-	sshdRules,
-	pamRules,
-	accountRules,
-	privilegeRules,
-	auditRules,
-	updateRules,
-	timeRules,
-	serviceRules,
-	cronRules,
-	fileRules,
-	aideRules,
-	loggingRules, // after all package installations, which create logs
-	postgresRules,
+	inGroup("Kernel and mounts", sysctlRules, moduleRules, coreDumpRules, mountRules, apparmorRules),
+	inGroup("Login banners", bannerRules),
+	inGroup("SSH server", sshdRules),
+	inGroup("Accounts and passwords", pamRules, accountRules, privilegeRules),
+	inGroup("Auditing", auditRules),
+	inGroup("Updates and time", updateRules, timeRules),
+	inGroup("Services and cron", serviceRules, cronRules),
+	inGroup("Files", fileRules, aideRules),
+	inGroup("Logs", loggingRules), // after all package installations, which create logs
+	inGroup(GroupPostgres, postgresRules),
+}
+
+// GroupPostgres is the only group whose rules change more than this host: they change nothing but settings of the whole cluster.
+const GroupPostgres = "PostgreSQL"
+
+// inGroup joins lists of rules, and gives them the name by which the output summarizes them.
+func inGroup(name string, lists ...func() []Rule) func() []Rule {
+	return func() (rules []Rule) {
+		for _, list := range lists {
+			rules = append(rules, list()...)
+		}
+		for i := range rules {
+			rules[i].Group = name
+		}
+		return rules
+	}
 }
 
 // Rules returns all rules in the order in which they are applied.
