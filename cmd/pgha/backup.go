@@ -241,7 +241,7 @@ func readRepoKey(ctx context.Context, file string, kind pgbackrest.Kind) (string
 	switch {
 	case pgbackrest.LooksLikeKey(file):
 		return "", errors.New("--key-file takes a file name, not the key: save the key in a file, or use - for standard input")
-	case file != "":
+	case file != "" && (kind == pgbackrest.SFTP || !isTypedInput(file)): // an SSH key has several lines
 		text, err = textfile.Read(file)
 	case !isTerminal(os.Stdin), kind == pgbackrest.SFTP:
 		return "", nil

@@ -122,7 +122,6 @@ func firewallCommand() *cli.Command {
 }
 
 // bootFirewallCommand returns the hidden command that the boot unit runs.
-
 func bootFirewallCommand() *cli.Command {
 	return &cli.Command{
 		Name: "boot", Hidden: true, Usage: "block this node's ports until pgha is up",
@@ -188,7 +187,7 @@ func changeFirewall(c *cli.Context, req api.FirewallRequest) error {
 		return err
 	}
 	if len(p.Diff) > 0 && !canSkipPrompt(c) && isTerminal(os.Stdin) {
-		printFirewallPlan(os.Stderr, p, req.Within)
+		printFirewallPlan(os.Stderr, p, req.Within, isVerbose(c))
 		if err := confirm(c.Context, false, "Make this change?"); err != nil {
 			return err
 		}
@@ -204,11 +203,11 @@ func changeFirewall(c *cli.Context, req api.FirewallRequest) error {
 	case len(r.Diff) == 0:
 		fmt.Fprintln(c.App.Writer, "The firewall already has these settings: nothing was changed.")
 	case r.Try:
-		fmt.Fprintf(c.App.Writer, "On trial until %s. Log in again, then: pgha firewall confirm\n"+
-			"To roll back now: pgha firewall cancel\n",
+		fmt.Fprintf(c.App.Writer, "On trial until %s. Log in again, and keep the change with:\n  pgha firewall confirm\n"+
+			"To roll back now:\n  pgha firewall cancel\n",
 			r.Until.UTC().Format(time.TimeOnly+" UTC"))
 	default:
-		fmt.Fprintf(c.App.Writer, "Change %d is in force. To undo: pgha config rollback %d\n", r.Change, r.Change)
+		fmt.Fprintf(c.App.Writer, "Change %d is in force. To undo:\n  pgha config rollback %d\n", r.Change, r.Change)
 	}
 	return nil
 }
@@ -223,6 +222,8 @@ func endFirewallTrial[Out any](c *cli.Context, op api.Op[api.FirewallEnd, Out], 
 	}
 	if string(op) == string(api.OpFirewallConfirm) {
 		fmt.Fprintln(c.App.Writer, "Confirmed: the change stays.")
+	} else {
+		fmt.Fprintln(c.App.Writer, "Cancelled: the change is rolled back.")
 	}
 	return nil
 }
@@ -239,12 +240,12 @@ func planFirewall(c *cli.Context) error {
 	if c.Bool("json") {
 		return outputJSON(c, p)
 	}
-	printFirewallPlan(c.App.Writer, p, api.ConfirmWithin)
+	printFirewallPlan(c.App.Writer, p, api.ConfirmWithin, isVerbose(c))
 	fmt.Fprintln(c.App.Writer, "Nothing was changed: this was a plan.")
 	return nil
 }
 
-func printFirewallPlan(w io.Writer, p api.FirewallPlan, confirmTimeout time.Duration) {
+func printFirewallPlan(w io.Writer, p api.FirewallPlan, confirmTimeout time.Duration, verbose bool) {
 	if len(p.Diff) == 0 {
 		fmt.Fprintln(w, "The firewall already has these settings.")
 		return
@@ -253,15 +254,18 @@ func printFirewallPlan(w io.Writer, p api.FirewallPlan, confirmTimeout time.Dura
 		fmt.Fprintln(w, d.String())
 	}
 	for _, v := range p.Nodes {
+		if len(v.Rules) == 0 && len(v.Notes) == 0 {
+			if verbose {
+				fmt.Fprintf(w, "%s:\n  nothing changes\n", v.Node)
+			}
+			continue
+		}
 		fmt.Fprintf(w, "%s:\n", v.Node)
 		for _, note := range v.Notes {
 			fmt.Fprintln(w, "  note: "+note)
 		}
 		for _, line := range v.Rules {
 			fmt.Fprintln(w, "  "+line)
-		}
-		if len(v.Rules) == 0 && len(v.Notes) == 0 {
-			fmt.Fprintln(w, "  nothing changes")
 		}
 	}
 	if len(p.Silent) > 0 {

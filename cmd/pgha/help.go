@@ -197,9 +197,42 @@ func suggestName(input string, names []string) string {
 	return suggestion
 }
 
-// unknownCommandError returns the error for an unknown subcommand of path. It suggests a similar command, falling back to remedy.
+// equivalents answers the commands that other programs have.
+var equivalents = map[string]string{
+	"start":     "to start this node, run systemctl start pgha",
+	"stop":      "to stop this node, run systemctl stop pgha",
+	"list":      "use pgha status for the nodes, or pgha db list",
+	"nodes":     "use pgha status, or pgha member list",
+	"ui":        "use pgha page for the web page, or pgha watch",
+	"web":       "use pgha page for the web page",
+	"install":   "use pgha init, or pgha join on further hosts",
+	"uninstall": "to take this host out of service, use pgha reset",
+}
+
+// synonyms are the words for one action. Each group of subcommands uses one of them.
+var synonyms = [][]string{
+	{"create", "add", "new"}, {"drop", "remove", "delete", "rm"}, {"list", "show", "ls"}, {"on", "enable"}, {"off", "disable"},
+}
+
+// findSynonym returns the one of names that means the same as input, or "".
+func findSynonym(input string, names []string) string {
+	for _, words := range synonyms {
+		for _, name := range names {
+			if slices.Contains(words, input) && slices.Contains(words, name) {
+				return name
+			}
+		}
+	}
+	return ""
+}
+
+// unknownCommandError returns the error for an unknown subcommand of path. It names an equivalent or a similar command, falling back
+// to remedy.
 func unknownCommandError(input, path string, commands []*cli.Command, remedy string) error {
-	if suggestion := suggestName(input, visibleNames(commands)); suggestion != "" {
+	names := visibleNames(commands)
+	if equivalent, ok := equivalents[input]; ok && path == "pgha" {
+		remedy = equivalent
+	} else if suggestion := cmp.Or(findSynonym(input, names), suggestName(input, names)); suggestion != "" {
 		remedy = fmt.Sprintf("did you mean %s %s?", path, suggestion)
 	}
 	return fmt.Errorf("no command %q: %s", input, remedy)

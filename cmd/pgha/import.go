@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
+	"pgha/internal/base/remedy"
 	"pgha/internal/base/textfile"
 	"pgha/internal/model/config"
 )
@@ -55,7 +56,10 @@ func importCommand() *cli.Command {
 }
 
 // readSourceURL does not repeat path in its errors: the operator may have given the URL itself.
-func readSourceURL(path string) (url string, err error) {
+func readSourceURL(c *cli.Context, path string) (url string, err error) {
+	if isTypedInput(path) {
+		return askForSourceURL(c)
+	}
 	file := os.Stdin
 	if path != "-" {
 		if file, err = os.Open(path); err != nil {
@@ -73,25 +77,52 @@ func readSourceURL(path string) (url string, err error) {
 	return url, nil
 }
 
-func startImport(c *cli.Context) error {
-	if c.NArg() > 0 || c.String("from-file") == "" {
+func askForSourceURL(c *cli.Context) (string, error) {
+	s, err := checkDataNodeBeforeAsking(c.Context)
+	if err != nil {
+		return "", err
+	}
+	if !c.Bool("check") && s.Leader != "" && s.Leader != s.SeenBy {
+		return "", fmt.Errorf("this command loads data into the primary: run it on %s", s.Leader)
+	}
+	return readSecretFile(c.Context, "-", "Source, as postgresql://USER:PASSWORD@HOST/DATABASE")
+}
+
+func startImport(c *cli.Context) (err error) {
+	path := c.String("from-file")
+	if path == "" && isTerminal(os.Stdin) {
+		path = "-"
+	}
+	if c.NArg() > 0 || path == "" {
 		return errors.New("import needs --from-file FILE with the source's URL, or one of status, finish and abort: see pgha help migration")
 	}
-	url, err := readSourceURL(c.String("from-file"))
-	if err != nil {
-		return err
-	}
 	req := api.ImportRequest{
-		Source: url, Database: c.String("db"), Offline: c.Bool("offline"), SkipExtensions: c.StringSlice("skip-extension"),
+		Database: c.String("db"), Offline: c.Bool("offline"), SkipExtensions: c.StringSlice("skip-extension"),
 		Locale: c.String("locale"), SkipCounts: c.Bool("skip-counts"),
 	}
 	if req.SkipCounts && !req.Offline {
 		return errors.New("--skip-counts applies to the cutover: use it with --offline, or with pgha import finish")
 	}
+	req.Source, err = readSourceURL(c, path)
+	if err != nil {
+		return err
+	}
 	if c.Bool("check") && !isDryRun(c) {
 		return checkImport(c, req)
 	}
-	return confirmAndPrint(c, api.OpImport, req, nil)
+	return confirmAndPrint(c, api.OpImport, req, printImportResult)
+}
+
+func printImportResult(w io.Writer, i api.Import) {
+	name := api.Printable(i.Database)
+	switch i.Phase {
+	case api.ImportComplete:
+		fmt.Fprintf(w, "The database %s is imported, and open to clients. To connect:\n  pgha db url %s\n", name, remedy.Quote(name))
+	case api.ImportAborting:
+		fmt.Fprintf(w, "The import of %s is aborted. The source's data is unchanged.\n", name)
+	default:
+		fmt.Fprintf(w, "The database %s follows the source. To cut over, stop the application, then:\n  pgha import finish\n", name)
+	}
 }
 
 func checkImport(c *cli.Context, req api.ImportRequest) error {
@@ -120,6 +151,8 @@ func printImportCheck(out io.Writer, found api.ImportCheck) {
 	}
 	if len(found.Obstacles) == 0 {
 		fmt.Fprintln(out, "The check found no obstacle.")
+	} else {
+		fmt.Fprintln(out, "The import cannot start: correct each line marked STOP, then check again.")
 	}
 }
 
@@ -129,7 +162,7 @@ func endImport(op api.Op[api.ImportEndRequest, api.Import]) cli.ActionFunc {
 			return fmt.Errorf("put --db and --skip-counts after %s, and use --dry-run instead of --check", c.Command.Name)
 		}
 		req := api.ImportEndRequest{Database: c.String("db"), SkipCounts: c.Bool("skip-counts"), Force: c.Bool("force")}
-		return confirmAndPrint(c, op, req, nil)
+		return confirmAndPrint(c, op, req, printImportResult)
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/internal/base/host"
-	"pgha/internal/base/textfile"
 	"pgha/internal/ops/backup/recoverybundle"
 	"pgha/internal/ops/restore/target"
 	"pgha/internal/pg/pgbackrest"
@@ -73,7 +72,7 @@ func readRecoveryKey(c *cli.Context) (key recoverybundle.RecoveryKey, err error)
 		if _, err := recoverybundle.ParseRecoveryKey(file); err == nil { // the error for a missing file would print the key
 			return key, errors.New("--restore-file takes the name of a file, not the recovery key: save the key in a file")
 		}
-		if text, err = textfile.Read(file); err != nil {
+		if text, err = readSecretFile(c.Context, file, "Recovery key"); err != nil {
 			return key, fmt.Errorf("read the recovery key: %w", err)
 		}
 	case text != "":

@@ -8,7 +8,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/internal/base/textfile"
 	"pgha/internal/model/cluster"
 	"pgha/internal/setup"
 )
@@ -42,7 +41,7 @@ func readToken(c *cli.Context) (cluster.Token, error) {
 		return cluster.Token{}, errors.New("give the token as an argument or with --token-file, not both")
 	case file != "":
 		var err error
-		if text, err = textfile.Read(file); err != nil {
+		if text, err = readSecretFile(c.Context, file, "Token"); err != nil {
 			return cluster.Token{}, fmt.Errorf("read token: %w", err)
 		}
 	case text == "":

@@ -1,20 +1,14 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
 	"slices"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/internal/base/textfile"
-	"pgha/internal/daemon/notify"
 )
 
 func notifyCommand() *cli.Command {
@@ -22,8 +16,9 @@ func notifyCommand() *cli.Command {
 		Name: "notify", Usage: "send failovers and problems to chat, e-mail or a webhook",
 		Subcommands: []*cli.Command{
 			{
-				Name: "add", ArgsUsage: "KIND", Usage: "test and add a target: teams, slack, ntfy, webhook, mail or ping",
-				UsageText: "pgha notify add teams --url-file -\n" +
+				Name: "add", ArgsUsage: "[KIND]", Usage: "test and add a target: teams, slack, ntfy, webhook, mail or ping",
+				UsageText: "pgha notify add   # asks for the kind and the address\n" +
+					"pgha notify add teams --url-file -\n" +
 					"pgha notify add mail --smtp smtp.example.com:587 --from db@example.com --to ops@example.com",
 				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "url-file", Usage: "read the target's URL from `FILE`, - for standard input"},
@@ -53,46 +48,6 @@ func notifyCommand() *cli.Command {
 	}
 }
 
-// readTargetFile returns the text of the file that a flag names. Errors omit the name, which may be the secret itself.
-func readTargetFile(c *cli.Context, flag string) (string, error) {
-	if !c.IsSet(flag) {
-		return "", nil
-	}
-	text, err := textfile.Read(c.String(flag))
-	if e, ok := errors.AsType[*fs.PathError](err); ok {
-		return "", fmt.Errorf("cannot read the file of --%s (%w): give a file name, or - for standard input", flag, e.Err)
-	}
-	if text = strings.TrimRight(text, "\n"); err == nil && text == "" {
-		err = fmt.Errorf("the file of --%s is empty: write the value into it", flag)
-	}
-	return text, err
-}
-
-func addNotifyTarget(c *cli.Context) error {
-	if c.NArg() != 1 {
-		return errors.New("notify add needs one KIND, and reads the URL from --url-file: see pgha notify add --help")
-	}
-	url, urlErr := readTargetFile(c, "url-file")
-	proxy, proxyErr := readTargetFile(c, "proxy-file")
-	header, headerErr := readTargetFile(c, "header-file")
-	ca, caErr := readTargetFile(c, "ca-file")
-	password, passwordErr := readTargetFile(c, "password-file")
-	kind := c.Args().First()
-	t := api.NotifyTarget{Name: cmp.Or(c.String("name"), kind), Kind: kind,
-		URL: strings.TrimSpace(url), Proxy: strings.TrimSpace(proxy), Header: strings.TrimSpace(header), CA: ca}
-	if slices.ContainsFunc([]string{"smtp", "tls", "from", "to", "user", "password-file"}, c.IsSet) {
-		t.Mail = &api.MailTarget{Server: c.String("smtp"), TLS: c.String("tls"), From: c.String("from"), To: c.StringSlice("to"),
-			User: c.String("user"), Password: passwordFromFile(os.Stderr, password)}
-	}
-	if err := cmp.Or(urlErr, proxyErr, headerErr, caErr, passwordErr, notify.Validate(t)); err != nil {
-		return err
-	}
-	req := api.NotifyAddRequest{Target: t, NoTest: c.Bool("no-test")}
-	return performAndPrint(c, api.OpNotifyAdd, req, func(w io.Writer, added api.NotifyName) {
-		fmt.Fprintf(w, "The target %s was added. To test it from every data node: pgha notify test\n", added.Name)
-	})
-}
-
 func removeNotifyTarget(c *cli.Context, name string) error {
 	req := api.NotifyName{Name: name}
 	return confirmAndPrint(c, api.OpNotifyRemove, req, func(w io.Writer, removed api.NotifyName) {
@@ -115,12 +70,15 @@ func testNotifyTargets(c *cli.Context) error {
 	if err == nil && slices.ContainsFunc(results, func(d api.NotifyDelivery) bool { return d.Error != "" }) {
 		return errors.New("not every test message was delivered")
 	}
+	if err == nil && !c.Bool("json") {
+		fmt.Fprintln(c.App.Writer, "Every test message was sent. Check that they have arrived.")
+	}
 	return err
 }
 
 func printDeliveries(w io.Writer, list []api.NotifyDelivery) error {
 	if len(list) == 0 {
-		fmt.Fprintln(w, "No notification target is set: see pgha notify add --help")
+		fmt.Fprintln(w, "No notification target is set. To add one: pgha notify add")
 		return nil
 	}
 	t := newTable(w)

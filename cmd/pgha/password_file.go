@@ -1,8 +1,10 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 )
 
@@ -18,4 +20,16 @@ func passwordFromFile(warnings io.Writer, text string) string {
 		fmt.Fprintln(warnings, "pgha: the password in the file begins or ends with white space, which counts as a part of it")
 	}
 	return password
+}
+
+// readPasswordFromStdin reads one line, for which it asks on a terminal.
+func readPasswordFromStdin(ctx context.Context) (string, error) {
+	if !isTerminal(os.Stdin) {
+		return readPasswordLine(os.Stdin)
+	}
+	typed, err := readSecretFile(ctx, "-", "Password")
+	if err != nil {
+		return "", err
+	}
+	return readPasswordLine(strings.NewReader(typed))
 }

@@ -66,7 +66,7 @@ func readOrGeneratePassword(c *cli.Context) (s userPassword, err error) {
 		s.generated = true
 		s.password, err = sqladmin.GeneratePassword()
 	case "-":
-		s.password, err = readPasswordLine(os.Stdin)
+		s.password, err = readPasswordFromStdin(c.Context)
 	default:
 		var f *os.File
 		if f, err = os.Open(path); err == nil {

@@ -10,7 +10,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/internal/base/textfile"
 )
 
 func userLDAPCommand() *cli.Command {
@@ -44,28 +43,77 @@ func userLDAPCommand() *cli.Command {
 			},
 			{
 				Name: "off", Usage: "delete the directory's settings; LDAP users can no longer log in", Flags: operationFlags,
-				Action: func(c *cli.Context) error { return confirmAndPrint(c, api.OpLDAPOff, struct{}{}, nil) },
+				Action: turnLDAPOff,
 			},
 		},
 	}
 }
 
-func turnLDAPOn(c *cli.Context) (err error) {
-	d := api.LDAP{Servers: c.StringSlice("server"), BaseDN: c.String("base-dn"), Filter: c.String("filter"), BindDN: c.String("bind-dn")}
-	if c.IsSet("password-file") {
-		text, err := textfile.Read(c.String("password-file"))
+func turnLDAPOn(c *cli.Context) error {
+	d, err := readDirectory(c)
+	if err != nil {
+		return err
+	}
+	return performAndPrint(c, api.OpLDAPOn, d, func(w io.Writer, _ struct{}) {
+		fmt.Fprintln(w, "LDAP is on. To let a user of the directory log in:\n  pgha user ldap add NAME")
+	})
+}
+
+// readDirectory returns the settings of the command line. On a terminal, it asks for what is missing.
+func readDirectory(c *cli.Context) (d api.LDAP, err error) {
+	d = api.LDAP{Servers: c.StringSlice("server"), BaseDN: c.String("base-dn"), Filter: c.String("filter"), BindDN: c.String("bind-dn")}
+	caFile, passwordFile := c.String("ca-file"), c.String("password-file")
+	if isTerminal(os.Stdin) {
+		if len(d.Servers) == 0 || d.BaseDN == "" {
+			if err := askForDirectory(c, &d, &caFile); err != nil {
+				return d, err
+			}
+		}
+		if d.BindDN != "" {
+			passwordFile = cmp.Or(passwordFile, "-")
+		}
+	}
+	if caFile != "" || c.IsSet("ca-file") {
+		d.CA, err = readPEMFile(caFile)
 		if err != nil {
-			return err
+			return d, err
+		}
+	}
+	if passwordFile != "" || c.IsSet("password-file") {
+		text, err := readSecretFile(c.Context, passwordFile, "Password of the bind DN")
+		if err != nil {
+			return d, err
 		}
 		d.BindPassword = passwordFromFile(os.Stderr, text)
 	}
-	if c.IsSet("ca-file") {
-		d.CA, err = readPEMFile(c.String("ca-file"))
-		if err != nil {
-			return err
-		}
+	return d, nil
+}
+
+func askForDirectory(c *cli.Context, d *api.LDAP, caFile *string) error {
+	if _, err := checkDataNodeBeforeAsking(c.Context); err != nil {
+		return err
 	}
-	return performAndPrint(c, api.OpLDAPOn, d, nil)
+	servers, filter := strings.Join(d.Servers, " "), ""
+	if c.IsSet("filter") {
+		filter = d.Filter
+	}
+	err := askForMissing(c.Context,
+		valueQuestion{"Servers, such as ldaps://ldap.example.com", &servers},
+		valueQuestion{"File with their CA (empty for the system's CAs)", caFile},
+		valueQuestion{"Base DN, such as dc=example,dc=com", &d.BaseDN},
+		valueQuestion{"Active Directory needs the filter (sAMAccountName=$username).\nFilter (empty for " + d.Filter + ")", &filter},
+		valueQuestion{"Bind DN (empty for an anonymous search)", &d.BindDN})
+	d.Servers = strings.Fields(strings.ReplaceAll(servers, ",", " "))
+	d.Filter = cmp.Or(filter, d.Filter)
+	return err
+}
+
+func turnLDAPOff(c *cli.Context) error {
+	show := func(w io.Writer, _ struct{}) { fmt.Fprintln(w, "LDAP is off: its users cannot log in.") }
+	if p, err := fetchPlan(c.Context, api.OpLDAPOff, struct{}{}); err == nil && len(p.Steps) == 0 {
+		return performAndPrint(c, api.OpLDAPOff, struct{}{}, show)
+	}
+	return confirmAndPrint(c, api.OpLDAPOff, struct{}{}, show)
 }
 
 func addLDAPUser(c *cli.Context, name string) error {
@@ -77,7 +125,13 @@ func addLDAPUser(c *cli.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	return performAndPrint(c, api.OpLDAPAdd, req, nil)
+	return performAndPrint(c, api.OpLDAPAdd, req, func(w io.Writer, _ struct{}) {
+		if len(p.Steps) > 1 { // the plan's second step is an obstacle
+			fmt.Fprintf(w, "The user %s was added, but cannot log in yet.\n%s\n", api.Printable(name), api.Printable(p.Steps[1]))
+			return
+		}
+		fmt.Fprintf(w, "The user %s logs in with the password in the directory.\n", api.Printable(name))
+	})
 }
 
 func printLDAP(w io.Writer, d api.LDAP) {

@@ -11,13 +11,14 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"golang.org/x/term"
 	"golang.org/x/text/encoding/unicode"
 )
 
 // MaxSize is the size limit, a thousand times a typical hand-written file.
 const MaxSize = 4 << 20
 
-// Read reads the file at path, or standard input for "-".
+// Read reads the file at path, or standard input for "-". On a terminal, it says how to end the input.
 func Read(path string) (string, error) {
 	in := os.Stdin
 	if path != "-" {
@@ -27,6 +28,8 @@ func Read(path string) (string, error) {
 		}
 		defer func() { _ = f.Close() }() // read-only
 		in = f
+	} else if term.IsTerminal(int(in.Fd())) {
+		fmt.Fprintln(os.Stderr, "Paste the text, then press Enter and Ctrl-D:")
 	}
 	data, err := io.ReadAll(io.LimitReader(in, MaxSize+1))
 	if err != nil {

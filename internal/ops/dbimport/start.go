@@ -186,6 +186,6 @@ func (j *job) follow(ctx context.Context) error {
 	if err := inOrder(ctx, j.catchUp, j.long("collecting statistics", j.analyze)); err != nil {
 		return err
 	}
-	j.run.Report("database %s follows the source. To cut over, stop the application and run pgha import finish", api.Printable(j.Database))
+	j.run.Detail("database %s follows the source. To cut over, stop the application and run pgha import finish", api.Printable(j.Database))
 	return nil
 }

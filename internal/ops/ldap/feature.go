@@ -19,7 +19,7 @@ func Feature(n *node.Node, owner *supervisor.User, k *kernel.Kernel) ops.Feature
 	return ops.Feature{
 		Operations: []ops.Spec{
 			ops.Implement(api.OpLDAPOn, ops.DataNode|ops.Lock, m.planOn, m.turnOn),
-			ops.Implement(api.OpLDAPOff, ops.DataNode|ops.Lock, planOff, m.turnOff),
+			ops.Implement(api.OpLDAPOff, ops.DataNode|ops.Lock, m.planOff, m.turnOff),
 			ops.Implement(api.OpLDAPShow, ops.DataNode|ops.Query, ops.Shows[node.None]("the LDAP settings"), m.show),
 			ops.Implement(api.OpLDAPAdd, ops.DataNode|ops.Commit, m.planAdd, m.add),
 		},

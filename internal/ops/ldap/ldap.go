@@ -124,7 +124,7 @@ func (m *manager) store(ctx context.Context, r *ops.Run, d api.LDAP, event strin
 	}
 	m.n.Event(api.EventSecrets, "", r.Actor(), "%s", event)
 	m.applyOnAll(ctx, r, "")
-	r.Report("%s", event)
+	r.Detail("%s", event)
 	return nil
 }
 
@@ -172,18 +172,26 @@ func (m *manager) turnOn(ctx context.Context, n *node.Node, r *ops.Run, d api.LD
 	if err := m.store(ctx, r, d, "LDAP is on, with "+strings.Join(d.Servers, ", ")); err != nil {
 		return none, err
 	}
-	r.Report("Add users with pgha user ldap add NAME. %s", p.Clients)
+	r.Report("note: %s", p.Clients)
 	return none, nil
 }
 
-func planOff(context.Context, *node.Node, node.None) (api.Plan, error) {
+func (m *manager) isOff(ctx context.Context) bool {
+	sealed, _, err := m.stored.Fetch(ctx)
+	return err == nil && len(sealed) == 0
+}
+
+func (m *manager) planOff(ctx context.Context, _ *node.Node, _ node.None) (api.Plan, error) {
+	if m.isOff(ctx) {
+		return api.Plan{Title: "Turn LDAP off", Steps: []string{}}, nil
+	}
 	return api.Plan{Title: "Turn LDAP off", Steps: []string{"The directory's settings and the bind password are deleted."},
 		Clients: "LDAP users can no longer log in. Open sessions stay connected."}, nil
 }
 
 func (m *manager) turnOff(ctx context.Context, _ *node.Node, r *ops.Run, none node.None) (node.None, error) {
-	if sealed, _, err := m.stored.Fetch(ctx); err == nil && len(sealed) == 0 {
-		r.Report("LDAP is already off")
+	if m.isOff(ctx) {
+		r.Detail("LDAP is already off")
 		return none, nil
 	}
 	return none, m.store(ctx, r, api.LDAP{}, "LDAP is off: its users can no longer log in")

@@ -84,9 +84,10 @@ func (m *manager) add(ctx context.Context, n *node.Node, r *ops.Run, in api.User
 	n.Event(api.EventSecrets, "", r.Actor(), "user %s logs in through LDAP", in.Name)
 	m.applyOnAll(ctx, r, in.Name)
 	if obstacle != "" {
-		r.Report("user %s was added, but cannot log in yet. %s", in.Name, obstacle)
+		r.Detail("user %s was added, but cannot log in yet. %s", in.Name, obstacle)
 		return none, nil
 	}
-	r.Report("user %s logs in with the password in the directory. %s", in.Name, p.Clients)
+	r.Detail("user %s logs in with the password in the directory", in.Name)
+	r.Report("note: %s", p.Clients)
 	return none, nil
 }
