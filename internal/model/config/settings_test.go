@@ -62,7 +62,7 @@ func TestChangeSettings(t *testing.T) {
 		{"neither on nor off", "", []Change{{Key: "async", Value: "maybe"}}, nil, "on or off"},
 		{"no clients", "", []Change{{Key: "clients", Op: ChangeUnset}}, nil, "cannot be empty"},
 		{"the last clients", "", []Change{{Key: "clients", Value: "10.0.0.0/16", Op: ChangeRemove}}, nil, "cannot be empty"},
-		{"no network", "", []Change{{Key: "clients", Value: "10.0.0.1"}}, nil, "not a network"},
+		{"no network", "", []Change{{Key: "clients", Value: "10.0.0.0"}}, nil, "not a network"},
 		{"not in the list", "", []Change{{Key: "probes", Value: "10.0.0.8", Op: ChangeRemove}}, nil, "does not contain"},
 		{"no list", "", []Change{{Key: "async", Value: "on", Op: ChangeAdd}}, nil, "not a list"},
 		{"no list either", "", []Change{{Key: "postgresql.work_mem", Value: "1", Op: ChangeAdd}}, nil, "not a list"},
