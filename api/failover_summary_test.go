@@ -21,8 +21,8 @@ func TestFailoverSummary(t *testing.T) {
 		{"after a release", func(s *Status) {
 			s.Gate.Failovers[0] = gate.Failover{At: now, Epoch: s.Gate.Epoch, Kind: gate.Takeover, To: "n2", Promote: time.Second}
 		}, "; the promotion took 1.0 s."},
-		{"drill", func(s *Status) { s.Gate.Failovers[0].Drill = true }, "Drill: failed over from n1 to n2 at " + TargetTime(now.Add(3*time.Second)) +
-			", in 3.0 s. " + none},
+		{"drill", func(s *Status) { s.Gate.Failovers[0].Drill = true },
+			"Drill: failed over from n1 to n2 at " + TargetTime(now.Add(3*time.Second)) + ", in 3.0 s. " + none},
 		{"asynchronous", loss(gate.LossAsync), "may have been lost: replication was asynchronous"},
 		{"forced", loss(gate.LossForced), "may have been lost: the promotion was forced"},
 		{"unsafe settings", loss(gate.LossUnsafeSettings), "may have been lost: n1 had settings"},

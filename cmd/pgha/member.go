@@ -86,7 +86,8 @@ func printMembers(w io.Writer, l api.MemberList) error {
 }
 
 func removeMember(c *cli.Context, name string) error {
-	return confirmAndPerform(c, api.OpMemberRemove, api.MemberRemoveRequest{Name: nameToRemove(c.Context, name), AllowEven: c.Bool("allow-even")})
+	name = nameToRemove(c.Context, name)
+	return confirmAndPerform(c, api.OpMemberRemove, api.MemberRemoveRequest{Name: name, AllowEven: c.Bool("allow-even")})
 }
 
 func replaceMember(c *cli.Context, name string) error {

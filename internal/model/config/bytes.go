@@ -19,7 +19,8 @@ func CanonicalSize(s string) string {
 	if m == nil {
 		return s
 	}
-	whole, decimals, space, unit := m[1], m[2], m[3], strings.ToUpper(m[4])+"B"
+	whole, decimals, space := m[1], m[2], m[3]
+	unit := strings.ToUpper(m[4]) + "B"
 	if decimals == "" {
 		return whole + space + unit
 	}

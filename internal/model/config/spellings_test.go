@@ -40,7 +40,8 @@ func TestAmbiguousSpellingsAreRefused(t *testing.T) {
 		"clients=10.0.0.0": "not a network", "updates.window=S 03:00-05:00": `the day "s"`, "updates.window=Sunday": "needs days",
 	} {
 		key, value, _ := strings.Cut(assignment, "=")
-		if _, err := Apply(cluster.Settings{}, "", []Change{{Key: key, Value: value}}); err == nil || !strings.Contains(err.Error(), cause) {
+		_, err := Apply(cluster.Settings{}, "", []Change{{Key: key, Value: value}})
+		if err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("%s: error %v, want one with %q", assignment, err, cause)
 		}
 	}
