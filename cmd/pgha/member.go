@@ -86,6 +86,7 @@ func printMembers(w io.Writer, l api.MemberList) error {
 }
 
 func removeMember(c *cli.Context, name string) error {
+	name = nameToRemove(c.Context, name)
 	return confirmAndPerform(c, api.OpMemberRemove, api.MemberRemoveRequest{Name: name, AllowEven: c.Bool("allow-even")})
 }
 
