@@ -8,17 +8,23 @@ import (
 	"pgha/internal/host/harden"
 )
 
-// Rules that a fresh data node typically does not meet, and those that do not apply to it.
+// The rules that a fresh data node on Debian 13 does not meet, and those that do not apply to it.
 var (
 	freshOpenRules = strings.Fields(`
-		sysctl-no-send-redirects sysctl-no-accept-redirects sysctl-no-secure-redirects sysctl-rp-filter sysctl-no-source-route
-		sysctl-log-martians sysctl-no-router-advertisements sysctl-rfc1337 sysctl-ptrace sysctl-kptr modules-filesystems
-		modules-usb-storage modules-firewire modules-network core-limits mount-dev-shm banner-motd banner-issue banner-issue-net
-		sshd-config-mode sshd-macs sshd-max-auth-tries sshd-max-startups sshd-login-grace sshd-client-alive sshd-banner sshd-no-x11
-		sshd-limit-access pam-password-quality pam-password-history pam-faillock login-defs-umask shell-umask sudo-defaults
-		updates-security time-servers cron-modes cron-allow journald-persistent log-file-modes pg-authentication-timeout
+		sysctl-no-forwarding sysctl-no-send-redirects sysctl-icmp-ignore-bogus sysctl-icmp-ignore-broadcasts
+		sysctl-no-accept-redirects sysctl-no-secure-redirects sysctl-rp-filter sysctl-no-source-route sysctl-log-martians
+		sysctl-syncookies sysctl-no-router-advertisements sysctl-rfc1337 core-limits core-systemd mount-dev-shm banner-motd
+		banner-issue banner-issue-net sshd-config-mode sshd-ciphers sshd-kex sshd-macs sshd-max-auth-tries sshd-max-sessions
+		sshd-max-startups sshd-login-grace sshd-client-alive sshd-log-level sshd-banner sshd-no-empty-passwords
+		sshd-no-user-environment sshd-no-rhosts sshd-no-host-based sshd-pam sshd-no-x11 sshd-limit-access pam-password-quality
+		pam-password-history pam-faillock pam-no-empty-password login-defs-umask shell-umask sudo-defaults sudo-file-modes
+		updates-security journald-persistent journald-compress journald-forward log-file-modes pg-authentication-timeout
 		pg-log-connections pg-log-statement pg-log-replication`)
-	freshSkippedRules = strings.Fields(`core-apport apparmor-unconfined at-allow rsyslog-file-mode`)
+	freshSkippedRules = strings.Fields(`
+		sysctl-aslr sysctl-ptrace sysctl-links sysctl-dmesg sysctl-kptr sysctl-perf sysctl-bpf modules-filesystems
+		modules-usb-storage modules-firewire modules-network core-apport core-suid apparmor apparmor-unconfined sshd-root-login
+		time-sync time-servers service-avahi service-cups service-rpcbind service-nfs-server service-nis service-telnet
+		service-xinetd service-tftp service-bluetooth cron-modes cron-allow at-allow rsyslog-file-mode log-login-modes`)
 )
 
 // freshReport returns the report of a fresh data node, in which the open rules have the given status.
