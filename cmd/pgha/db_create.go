@@ -70,7 +70,7 @@ func createDatabase(c *cli.Context, name string) error {
 	return printFirstConnection(c.App.Writer, target, "", isVerbose(c))
 }
 
-// createDatabaseWithUser leaves no user behind whose password nobody has seen.
+// createDatabaseWithUser drops the new user after a failure, because the operator has not seen its password.
 func createDatabaseWithUser(c *cli.Context, req api.DatabaseRequest) error {
 	if err := checkNamesAreFree(c.Context, req); err != nil {
 		return err
@@ -92,7 +92,8 @@ func createDatabaseWithUser(c *cli.Context, req api.DatabaseRequest) error {
 		_, _, dropErr := runOperation(context.WithoutCancel(c.Context), api.OpUserDrop, api.UserRequest{Name: user.Name}, statusTimeout,
 			func(api.OperationLine) {})
 		if dropErr != nil {
-			return remedy.With(fmt.Errorf("%w. The new user remains; to get a password for it", err), "pgha user passwd "+remedy.Quote(user.Name))
+			err = fmt.Errorf("%w. The new user remains; to get a password for it", err)
+			return remedy.With(err, "pgha user passwd "+remedy.Quote(user.Name))
 		}
 		return err
 	}

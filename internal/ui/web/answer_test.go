@@ -76,7 +76,8 @@ func TestAnswerWrites(t *testing.T) {
 func TestWritesAreUnknownWithoutDaemon(t *testing.T) {
 	b := newBrowser(t, &fakeDaemon{err: errors.New("no answer")})
 	b.header = map[string]string{"X-Certificate": "root@n1"}
-	if _, page, _ := b.get("/"); !strings.Contains(page, "<h1>"+prose.UnknownHeadline) || !strings.Contains(page, "<code>pgha logs</code>") {
+	_, page, _ := b.get("/")
+	if !strings.Contains(page, "<h1>"+prose.UnknownHeadline) || !strings.Contains(page, "<code>pgha logs</code>") {
 		t.Errorf("the page is %s", page)
 	}
 }

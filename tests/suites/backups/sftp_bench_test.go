@@ -28,7 +28,7 @@ const plainSetUp = `cd /run/plain; ssh-keygen -q -t ecdsa -m PEM -N '' -f key
 	printf '%s\n' '[global]' repo1-type=sftp repo1-path=` + sshDisk + `/plain/reference repo1-sftp-host="$2" repo1-sftp-host-user=backup \
 		repo1-sftp-private-key-file="$PWD/key" repo1-sftp-host-key-check-type=none repo1-sftp-host-key-hash-type=sha256 \
 		repo1-cipher-type=aes-256-cbc repo1-cipher-pass=reference repo1-bundle=y repo1-block=y repo1-retention-full=99 \
-		compress-type=zst compress-level=1 process-max=4 start-fast=y lock-path="$PWD" log-level-file=off \
+		compress-type=zst compress-level=1 process-max=4 start-fast=y lock-path="$PWD" log-level-file=off log-level-stderr=warn \
 		'[main]' pg1-path=` + plainData + ` pg1-socket-path="$PWD" >conf
 	"$1/initdb" --data-checksums --no-sync -D ` + plainData + `
 	echo "archive_mode = on
@@ -99,7 +99,8 @@ func (s sftpBench) startReference() (stop func()) {
 	programs := pgserver.Installed().BinDir
 	control := `"$1/pg_ctl" -D ` + plainData + ` -l /run/plain/log `
 	s.onPlain(plainSetUp, programs, s.Addr("nas"))
-	s.nas.shell(s.b, `echo "$1" >`+sshDir+"/authorized_keys", strings.TrimSpace(s.onPlain("cat /run/plain/key.pub")))
+	line := `restrict,command="internal-sftp" ` + strings.TrimSpace(s.onPlain("cat /run/plain/key.pub"))
+	s.nas.shell(s.b, `echo "$1" >`+sshDir+"/authorized_keys", line)
 	s.onPlain(control+"-o '-c archive_mode=off' start", programs)
 	s.onPlain(loadOrders, "psql", "-h", "/run/plain")
 	s.onPlain(control+"stop; "+control+"start", programs)
