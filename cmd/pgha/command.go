@@ -6,7 +6,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/urfave/cli/v2"
 
@@ -20,9 +19,6 @@ func localClient() *api.Local { return api.NewLocal(config.DefaultPaths()) }
 
 // commandName returns the running command's name without "pgha", such as "backup now".
 func commandName(c *cli.Context) string { return strings.TrimPrefix(c.Command.HelpName, "pgha ") }
-
-// newTable returns a writer that aligns tab-separated columns.
-func newTable(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 4, 2, ' ', 0) }
 
 // jsonPrinted is set in the application's metadata after a JSON result, so that a later error adds no second JSON document.
 const jsonPrinted = "JSON printed"

@@ -57,7 +57,9 @@ func runDrill(c *cli.Context) error {
 		return err
 	}
 	p := newProgress()
+	p.beginOneLine(isVerbose(c))
 	r, raw, err := runOperation(c.Context, api.OpDrill, req, req.Timeout(), stepPrinter(isVerbose(c), p.printf))
+	p.endOneLine()
 	if err != nil {
 		return err
 	}

@@ -43,13 +43,14 @@ func showEvents(c *cli.Context) error {
 	if c.IsSet("since") && !c.IsSet("lines") {
 		lines = 0
 	}
-	out := json.NewEncoder(c.App.Writer)
+	out, terminal := json.NewEncoder(c.App.Writer), screenOf(c.App.Writer)
 	show := func(e api.Event) {
 		if c.Bool("json") {
 			_ = out.Encode(e) // a stdout write error cannot be reported
 			return
 		}
-		fmt.Fprintln(c.App.Writer, e.Line())
+		at, rest, _ := strings.Cut(e.Line(), "  ")
+		terminal.printLines(terminal.labeled(at+"  ", rest))
 	}
 	local := api.NewLocal(config.DefaultPaths())
 	if c.Bool("follow") {

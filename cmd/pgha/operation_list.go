@@ -62,7 +62,8 @@ func printOperations(w io.Writer, all []api.Operation) error {
 }
 
 func printOperation(w io.Writer, o api.Operation) {
-	fmt.Fprintln(w, api.Printable(fmt.Sprintf("Operation %s (%s): %s", o.ID, o.State, o.Title())))
+	out := screenOf(w)
+	out.printLines(out.labeled("", fmt.Sprintf("Operation %s (%s): %s", o.ID, o.State, o.Title())))
 	if o.State == api.OperationDone {
 		return
 	}
@@ -71,7 +72,7 @@ func printOperation(w io.Writer, o api.Operation) {
 	}
 	for _, line := range [][2]string{{"Step", o.StepText()}, {"Cause", o.Error}, {"Left", o.Left}, {"Next", o.NextStep()}} {
 		if line[1] != "" {
-			fmt.Fprintf(w, "  %-6s %s\n", line[0], api.Printable(line[1]))
+			out.printLines(out.wrap(fmt.Sprintf("  %-6s ", line[0]), out.commands.Split(api.Printable(line[1]))))
 		}
 	}
 }

@@ -25,7 +25,10 @@ type progress struct {
 func newProgress() *progress { return &progress{screen: screenOf(os.Stderr), start: time.Now()} }
 
 // remarkRE matches the steps that the reader must still see afterwards: warnings, and those with a command.
-var remarkRE = regexp.MustCompile(`(?i)\b(warning|note):|\bpgha [a-z]|does not answer`)
+var remarkRE = regexp.MustCompile(`(?i)\b(warning|note):|\bpgha [a-z]|does not answer|measuring`)
+
+// repeatedRE matches the steps that the next one makes obsolete, however long they are: waits and percentages.
+var repeatedRE = regexp.MustCompile(`^waiting|^installing|\d ?%`)
 
 func (p *progress) printf(format string, args ...any) {
 	text := api.Printable(fmt.Sprintf(format, args...))
@@ -33,7 +36,11 @@ func (p *progress) printf(format string, args ...any) {
 		return
 	}
 	p.last = text
-	lines := p.screen.wrap(fmt.Sprintf("  %5.1fs  ", time.Since(p.start).Seconds()), p.screen.commands.Split(text))
+	elapsed := fmt.Sprintf("  %5.1fs  ", time.Since(p.start).Seconds())
+	if p.isOneLine && p.screen.width > 0 && repeatedRE.MatchString(text) && !remarkRE.MatchString(text) {
+		text = ansi.Truncate(text, p.screen.width-len(elapsed)-1, "...")
+	}
+	lines := p.screen.wrap(elapsed, p.screen.commands.Split(text))
 	if p.isLineOpen {
 		fmt.Fprint(p.screen, "\r"+ansi.EraseLineRight)
 	}
