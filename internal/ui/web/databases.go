@@ -87,7 +87,7 @@ func (c *databaseCache) read(ctx context.Context) {
 	case err != nil:
 		c.view.Notice = "The databases cannot be listed now. To see why, run on a data node: pgha db list"
 	case len(list) == 0:
-		c.view = databasesView{Notice: "There is no database yet. On a data node, run: pgha db create NAME"}
+		c.view = databasesView{Notice: "There is no database yet. On a data node, run: pgha db create --with-user NAME"}
 	default:
 		shown := min(len(list), shownDatabases)
 		c.view = databasesView{List: list[:shown], Omitted: len(list) - shown}
