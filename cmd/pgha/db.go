@@ -36,7 +36,7 @@ func dbCommand() *cli.Command {
 					&cli.BoolFlag{Name: "batch", Usage: "print settings for batch jobs, whose large sends may wait for a lock"},
 					&cli.DurationFlag{Name: "reply-timeout", DefaultText: "no limit",
 						Usage: "give up after `DURATION` without a reply, if the client's host cannot have the printed sysctls"},
-					jsonFlag,
+					jsonFlag, verboseFlag,
 				},
 			},
 			{Name: "drop", ArgsUsage: "NAME", Usage: "create a restore point, then delete a database and terminate its sessions",
@@ -97,7 +97,8 @@ func showConnStrings(c *cli.Context, name string) error {
 	case c.IsSet("client"):
 		return printClient(c.App.Writer, client, target)
 	}
-	return printOverview(c.App.Writer, target)
+	hasWarnings := target.Pooled || variant != drivers.Variant{}
+	return printFirstConnection(c.App.Writer, target, "", isVerbose(c) || hasWarnings)
 }
 
 // findLogin returns the named application user, by default the owner of database. One without a login yields a login that acts as it.

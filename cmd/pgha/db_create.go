@@ -167,7 +167,8 @@ func warnOfMissingOwner(w io.Writer, database string) {
 		database, verbatimIndent, ownerCommand(api.DatabaseRequest{Name: database, Owner: database}, false))
 }
 
-// printFirstConnection prints a command that connects from this host, and the URL for an application. password may be "".
+// printFirstConnection prints, unless verbose asks for all notes, only a command that connects from this host and the URL for an
+// application. password may be "".
 func printFirstConnection(w io.Writer, t drivers.Target, password string, verbose bool) error {
 	if verbose {
 		return printOverview(w, t)
@@ -186,7 +187,7 @@ func printFirstConnection(w io.Writer, t drivers.Target, password string, verbos
 	}
 	fmt.Fprintln(w)
 	warnOfSingleNode(w, t)
-	command := "pgha db url --user " + remedy.Quote(t.User) + " " + remedy.Quote(t.Database)
+	command := "pgha db url --verbose --user " + remedy.Quote(t.User) + " " + remedy.Quote(t.Database)
 	fmt.Fprintln(w, screenOf(w).layOut("For other drivers, and the limits of these settings: "+command, command))
 	return nil
 }

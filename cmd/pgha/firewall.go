@@ -262,17 +262,17 @@ func printFirewallPlan(w io.Writer, p api.FirewallPlan, confirmTimeout time.Dura
 		}
 		fmt.Fprintf(w, "%s:\n", v.Node)
 		for _, note := range v.Notes {
-			fmt.Fprintln(w, "  note: "+note)
+			say(w, "  note: %s", note)
 		}
 		for _, line := range v.Rules {
-			fmt.Fprintln(w, "  "+line)
+			say(w, "  %s", line)
 		}
 	}
 	if len(p.Silent) > 0 {
 		fmt.Fprintf(w, "%s does not answer and will apply the change when reachable.\n", strings.Join(p.Silent, " and "))
 	}
 	if p.Try {
-		fmt.Fprintf(w, "This change could lock users out: after %s, each node rolls it back unless it is confirmed.\n", confirmTimeout)
+		say(w, "This change could lock users out: after %s, each node rolls it back unless it is confirmed.", confirmTimeout)
 	}
 }
 
@@ -331,7 +331,7 @@ func printFirewall(w io.Writer, s api.FirewallState, nft bool) error {
 		fmt.Fprintf(w, "  %s\n", s.Returned)
 	}
 	for _, line := range s.Rules {
-		fmt.Fprintln(w, "  "+line)
+		say(w, "  %s", line)
 	}
 	if !s.InSync {
 		fmt.Fprintln(w, "  NOT IN FORCE: the nftables table differs from these rules")
@@ -353,7 +353,7 @@ func printFirewall(w io.Writer, s api.FirewallState, nft bool) error {
 		}
 	}
 	for _, p := range s.Problems {
-		fmt.Fprintln(w, "  PROBLEM: "+p)
+		say(w, "  PROBLEM: %s", p)
 	}
 	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(t, "  RULE\tPACKETS\tBYTES\t")
@@ -381,7 +381,7 @@ func ufwFirewallCommand() *cli.Command {
 			if err := ufw.Host.AddRule(c.Context); err != nil {
 				return err
 			}
-			fmt.Fprintln(c.App.Writer, "ufw accepts the packets that pgha's firewall admits to pgha's ports. Your deny rules still apply.")
+			say(c.App.Writer, "ufw accepts the packets that pgha's firewall admits to pgha's ports. Your deny rules still apply.")
 			return nil
 		}),
 	}

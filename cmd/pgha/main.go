@@ -30,6 +30,7 @@ func main() {
 	netlab.RunIfInit() // does not return in a lab host's init process
 	host.DisableDefaultProxy()
 	program.HideLibraryVariables()
+	cli.HelpPrinter = printHelp
 	os.Exit(run(os.Args))
 }
 

@@ -45,7 +45,8 @@ func printHealth(w io.Writer, s api.Status, verbose bool) {
 		return
 	}
 	out.printLines(out.labeled("", describeHealth(s)))
-	if s.Health == api.Healthy || len(s.ToDo) == 0 {
+	isGrowing := s.Health == api.Degraded && (isSettingUp(s) || len(joiningNames(s)) > 0) // the first line says all
+	if s.Health == api.Healthy || len(s.ToDo) == 0 || isGrowing {
 		return
 	}
 	out.printLines(out.remedy(s, s.ToDo[0]))
@@ -95,13 +96,10 @@ func describeNewPrimary(request any, r api.HandOverResult) string {
 	return r.To + " is the primary."
 }
 
+// describeRestart adds to the last step, which names the nodes.
 func describeRestart(r api.RestartResult) string {
-	if len(r.Restarted) == 0 {
+	if r.HandedOver == "" {
 		return ""
 	}
-	text := "PostgreSQL has restarted on " + api.AndList(r.Restarted) + "."
-	if r.HandedOver != "" {
-		text += " " + r.HandedOver + " is the primary."
-	}
-	return text
+	return r.HandedOver + " is the primary."
 }

@@ -232,14 +232,26 @@ func backupCheckCommand() *cli.Command {
 				}
 			case last == nil:
 				fmt.Fprintln(c.App.Writer, "There was no restore check yet: pgha backup check --now runs one.")
-			case !c.Bool("now"): // with --now, the steps showed the result
-				fmt.Fprintf(c.App.Writer, "Last restore check, on %s at %s: %s\n",
-					last.Node, last.Started.Format("2006-01-02 15:04:05-07"), last.Words())
+			default:
+				printRestoreCheck(c.App.Writer, *last, c.Bool("now"))
 			}
 			if last != nil && last.Problem != "" {
 				return exitError{code: 1}
 			}
 			return nil
 		},
+	}
+}
+
+// printRestoreCheck omits the details of a check that has just run, because its last step has them.
+func printRestoreCheck(w io.Writer, check api.RestoreCheck, hasJustRun bool) {
+	if !hasJustRun {
+		say(w, "Last restore check, on %s at %s: %s", check.Node, check.Started.Format(mistakeLayout), check.Words())
+	}
+	switch {
+	case check.Problem != "":
+		say(w, "The restore check has failed. After correcting the cause, repeat it: pgha backup check --now")
+	case hasJustRun:
+		say(w, "The restore check has passed.")
 	}
 }

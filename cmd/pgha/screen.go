@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/urfave/cli/v2"
 	"golang.org/x/term"
 
 	"pgha/api"
@@ -71,6 +72,32 @@ func (s screen) layOut(text string, commands ...string) string {
 		out = append(out, s.wrap(strings.TrimSuffix(line, sentence), s.commands.SplitEndingWith(sentence, commands...))...)
 	}
 	return strings.Join(out, "\n")
+}
+
+// layOutHelp wraps the lines of a help text that are too long, below their last column. Examples stay whole.
+func (s screen) layOutHelp(text string) string {
+	var out []string
+	for line := range strings.SplitSeq(text, "\n") {
+		isExample := strings.HasPrefix(strings.TrimLeft(line, " "), "pgha ") || strings.Contains(line, " # ")
+		if s.width == 0 || len([]rune(line)) <= s.width || isExample {
+			out = append(out, line)
+			continue
+		}
+		label := line[:strings.LastIndex("  "+line, "  ")]
+		description := strings.TrimPrefix(line, label)
+		if s.width-len(label) < minLastColumn {
+			out, label = append(out, strings.TrimRight(label, " ")), verbatimIndent+verbatimIndent
+		}
+		out = append(out, s.labeled(label, description)...)
+	}
+	return strings.Join(out, "\n")
+}
+
+// printHelp replaces [cli.HelpPrinter].
+func printHelp(w io.Writer, template string, data any) {
+	var text strings.Builder
+	cli.HelpPrinterCustom(&text, template, data, nil)
+	fmt.Fprint(w, screenOf(w).layOutHelp(text.String()))
 }
 
 func (s screen) wrap(prefix string, spans []prose.Span) []string {

@@ -110,3 +110,13 @@ func TestTableFitsOnTerminal(t *testing.T) {
 		}
 	}
 }
+
+func TestHelpFitsOnTerminal(t *testing.T) {
+	words := strings.Repeat("word ", 14)
+	text := "   --flag VALUE  " + words + "end\n" + words + words + "end\n   pgha status " + words
+	want := "   --flag VALUE  " + strings.TrimSpace(words[:60]) + "\n" + strings.Repeat(" ", 17) + "word word end\n" +
+		words + "word word\n" + words[:60] + "end\n   pgha status " + words
+	if got := newScreen(nil, screenColumns, screenRows).layOutHelp(text); got != want {
+		t.Errorf("got:\n%s\nwant:\n%s", got, want)
+	}
+}

@@ -60,6 +60,8 @@ func describeHealth(s api.Status) string {
 	case s.Health == api.Healthy:
 		text = "any one host can fail"
 	case s.Health != api.Degraded:
+	case len(silent) == 0 && len(joiningNames(s)) > 0:
+		text = "the join of " + api.AndList(joiningNames(s)) + " is not complete"
 	case isSettingUp(s):
 		text = describeSetUp(s)
 	case len(silent) == 1:
@@ -76,6 +78,10 @@ func describeHealth(s api.Status) string {
 func isSettingUp(s api.Status) bool {
 	isSilent := func(m api.MemberStatus) bool { return !m.Reachable && m.Waiting == "" }
 	return s.Leader != "" && len(s.Members) < completeCluster && !slices.ContainsFunc(s.Members, isSilent)
+}
+
+func joiningNames(s api.Status) []string {
+	return memberNames(s, func(m api.MemberStatus) bool { return !m.Reachable && m.Waiting != "" })
 }
 
 func describeSetUp(s api.Status) string {
@@ -147,6 +153,8 @@ func describeToDo(s api.Status) string {
 		return "What to do: Nothing."
 	case len(s.ToDo) == 0:
 		return "What to do: pgha doctor looks for the cause."
+	case len(joiningNames(s)) > 0 && s.Health == api.Degraded:
+		return "What to do: wait if the join is still running. Otherwise:"
 	case isSettingUp(s) && s.JoinTokens > 0:
 		return "What to do: run the join commands that you have on the other hosts. Otherwise:"
 	}

@@ -60,7 +60,7 @@ func listItems(f checklistFacts) (list api.Checklist) {
 
 	b := f.backups
 	isOffSite := b.On && b.Store != ""
-	backups := add("off-site-backups", "off-site backups", "pgha backup on STORE", isOffSite)
+	backups := add("off-site-backups", "off-site backups", "pgha backup on STORE", isOffSite && b.LastFull != nil)
 	if !backups.Skipped {
 		add("recovery-key", "saved recovery key", "pgha backup key", isOffSite && !b.KeyShown.IsZero())
 	}

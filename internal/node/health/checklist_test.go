@@ -31,6 +31,7 @@ func TestChecklist(t *testing.T) {
 		"no backups":         {func(f *facts) { f.Backups = nil }, "open off-site-backups, open recovery-key, open restore-check"},
 		"backups turned off": {func(f *facts) { f.Backups.On = false }, "open off-site-backups, open recovery-key, open restore-check"},
 		"local backups":      {func(f *facts) { f.Backups.Store = "" }, "open off-site-backups, open recovery-key"},
+		"no backup yet":      {func(f *facts) { f.Backups.LastFull = nil }, "open off-site-backups"},
 		"key not shown":      {func(f *facts) { f.Backups.KeyShown = time.Time{} }, "open recovery-key"},
 		"new repository":     {func(f *facts) { f.Backups.Since = now.Add(time.Hour) }, "open restore-check"},
 		"failed check":       {func(f *facts) { f.Backups.Check.Problem = "x" }, "open restore-check"},
@@ -51,6 +52,7 @@ func TestChecklist(t *testing.T) {
 		f.Members = []cluster.Member{{Name: "n1", Role: cluster.RoleData}, {Name: "n2", Role: cluster.RoleData}, {Name: "w"}}
 		f.SettingsRev, f.Settings.UpdateWindow = 1, "sun 03:00-05:00"
 		f.Backups = &api.Backups{On: true, Store: "file:///mnt", KeyShown: now, Check: &api.RestoreCheck{Started: now}}
+		f.Backups.LastFull = &api.Backup{}
 		f.PassedDrills = []api.PassedDrill{{Ended: now.AddDate(-2, 0, 0)}}
 		c.change(&f)
 		list := buildChecklist(f.status, f.World, f.reports, now)

@@ -86,7 +86,7 @@ var clusterChecks = []Check{
 	},
 	{
 		ID: checkSize, Group: "cluster", Subject: "two data nodes and a witness",
-		Impact:  "With fewer, the loss of one machine stops writes or loses the data.",
+		Impact:  "With fewer than three hosts, the loss of one machine stops writes or loses the data.",
 		Remedy:  "Create a token and join the missing node: pgha token create, or pgha token create --witness.",
 		cluster: decideSize,
 	},

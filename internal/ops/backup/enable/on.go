@@ -154,7 +154,33 @@ func (e *Enabler) ensureFullBackup(
 			return api.BackupResult{Node: member.Name, Backup: backup}, nil
 		}
 	}
-	return backUp()
+	return afterOtherBackups(ctx, n, r, backUp)
+}
+
+// afterOtherBackups repeats a backup that has failed while another one ran, such as the automatic first one of a new cluster.
+func afterOtherBackups(
+	ctx context.Context, n *node.Node, r *ops.Run, backUp func() (api.BackupResult, error),
+) (api.BackupResult, error) {
+	const attempts = 3 // the default backups take one on each of two nodes
+	for attempt := 1; ; attempt++ {
+		result, err := backUp()
+		if err == nil || attempt == attempts || !isAnyBackupRunning(ctx, n) {
+			return result, err
+		}
+		r.Report("waiting for the end of another backup")
+		if err := poll.Until(ctx, repository.PollInterval, 0, func() (bool, error) { return !isAnyBackupRunning(ctx, n), nil }); err != nil {
+			return result, err
+		}
+	}
+}
+
+func isAnyBackupRunning(ctx context.Context, n *node.Node) bool {
+	for _, result := range take.StateTask.RunOnAll(ctx, n, node.None{}) {
+		if result.Err == nil && result.Value.Running {
+			return true
+		}
+	}
+	return false
 }
 
 // awaitSettingsApplied waits until the data nodes use the new settings; a stale node would write the first backup to the previous

@@ -104,7 +104,7 @@ func (t *Taker) state(ctx context.Context) (State, error) {
 		s.Problem = err.Error()
 		return s, nil
 	}
-	s.Running = info.Running
+	s.Running = info.Running || t.IsRunning() // which includes the retention after pgBackRest's backup
 	for _, backup := range info.Backups {
 		s.Backups = append(s.Backups, repository.ToAPIBackup(backup))
 	}

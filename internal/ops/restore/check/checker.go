@@ -74,6 +74,9 @@ func (ch *Checker) checkCopy(ctx context.Context, claim *node.Claim, share pace.
 	}
 	primaryTime := ch.primaryTime(ctx) // read before the plan, because a paced replay ends at the WAL that the plan has seen
 	plan, err := ch.planner.Plan(ctx, target.Latest())
+	if status := ch.n.World().Backups; err != nil && status != nil && status.LastFull == nil && !status.Away {
+		return c, message.AsRefusal(err) // before the first backup, a failed check would be a false alarm
+	}
 	if err != nil {
 		return Conclude(ctx, c, message.AsRefusal(err))
 	}
