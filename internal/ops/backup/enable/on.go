@@ -168,7 +168,8 @@ func afterOtherBackups(
 			return result, err
 		}
 		r.Report("waiting for the end of another backup")
-		if err := poll.Until(ctx, repository.PollInterval, 0, func() (bool, error) { return !isAnyBackupRunning(ctx, n), nil }); err != nil {
+		hasEnded := func() (bool, error) { return !isAnyBackupRunning(ctx, n), nil }
+		if err := poll.Until(ctx, repository.PollInterval, 0, hasEnded); err != nil {
 			return result, err
 		}
 	}
