@@ -1,9 +1,7 @@
 package main
 
 import (
-	"fmt"
 	"os"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -34,9 +32,7 @@ func hostKeyToConfirm(c *cli.Context, store pgbackrest.Store) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	text := fmt.Sprintf("The host key of %s is %s; %s", store.Endpoint, key.Fingerprint, key.HowToCompare())
-	_, command, _ := strings.Cut(key.HowToCompare(), ": ")
-	fmt.Fprintln(os.Stderr, screenOf(os.Stderr).layOut(text, command))
+	say(os.Stderr, "The host key of %s is %s; %s", store.Endpoint, key.Fingerprint, key.HowToCompare())
 	return key.Fingerprint, nil
 }
 

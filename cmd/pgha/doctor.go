@@ -2,10 +2,9 @@ package main
 
 import (
 	"fmt"
-	"os"
+	"strings"
 
 	"github.com/urfave/cli/v2"
-	"golang.org/x/term"
 
 	"pgha/internal/base/host"
 	"pgha/internal/model/config"
@@ -67,21 +66,12 @@ func runDoctor(c *cli.Context) error {
 	if c.Bool("json") {
 		err = printJSON(c.App.Writer, r)
 	} else {
-		doctor.PrintWrapped(c.App.Writer, r, c.Bool("all"), doctorWidth(os.Stdout))
+		printDoctor(screenOf(c.App.Writer), r, c.Bool("all"))
 	}
 	if code := r.Worst.ExitCode(); err == nil && code != 0 {
 		return exitError{code: code}
 	}
 	return err
-}
-
-// doctorWidth returns the width of the terminal f, or 0 if f is none.
-func doctorWidth(f *os.File) doctor.Width {
-	columns, _, err := term.GetSize(int(f.Fd()))
-	if err != nil {
-		return 0
-	}
-	return doctor.Width(columns)
 }
 
 func explainCheck(c *cli.Context) error {
@@ -104,4 +94,15 @@ func explainCheck(c *cli.Context) error {
 		return err
 	}
 	return fmt.Errorf("explain takes one ID, but was given %d arguments", c.NArg())
+}
+
+// printDoctor repeats the report's first line, which has the result, if that has scrolled off the terminal.
+func printDoctor(w screen, r doctor.Report, showAll bool) {
+	var text strings.Builder
+	doctor.PrintWrapped(&text, r, showAll, doctor.Width(w.width))
+	lines := strings.Split(strings.TrimSuffix(text.String(), "\n"), "\n")
+	if w.height > 0 && w.countRows(lines) >= w.height {
+		lines = append(lines, "", lines[0])
+	}
+	w.printLines(lines)
 }

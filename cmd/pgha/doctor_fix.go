@@ -67,7 +67,7 @@ func fixHost(c *cli.Context, in fixInput) (fixed bool, err error) {
 	}
 	fmt.Fprintln(os.Stderr, "Plan for this host:")
 	for _, step := range plan {
-		fmt.Fprint(os.Stderr, doctorWidth(os.Stderr).Advice("  ", step))
+		fmt.Fprint(os.Stderr, doctor.Width(screenOf(os.Stderr).width).Advice("  ", step))
 	}
 	if err := confirm(c.Context, c.Bool("yes"), "Continue?"); err != nil {
 		return false, err

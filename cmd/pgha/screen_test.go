@@ -96,6 +96,7 @@ func TestProgressKeepsRemarks(t *testing.T) {
 func TestTableFitsOnTerminal(t *testing.T) {
 	long := strings.Repeat("word ", 15) + "end"
 	for text, want := range map[string]string{
+		"A\tB\n数据\tup\n":                                 "A     B\n数据  up\n",
 		"A\tB\nn1\tup\n":                                 "A   B\nn1  up\n",
 		"A\tB\nn1\t" + long + " too\n":                   "A   B\nn1  " + strings.Repeat("word ", 14) + "word\n    end too\n",
 		"A\tWHAT\tLAG\tSTATE\nn1\t" + long + "\t-\tup\n": "n1\n  what " + strings.Repeat("word ", 13) + "word\n  word end, state up\n",

@@ -41,8 +41,21 @@ func align(text string) string {
 	return aligned.String()
 }
 
+// alignWide is align for characters that take two columns, as Chinese ones do. tabwriter counts each as one.
+func alignWide(text string) string {
+	const filler = "\uFFFF" // not a character, so no text has it
+	var filled strings.Builder
+	for _, r := range text {
+		filled.WriteRune(r)
+		if ansi.StringWidth(string(r)) > 1 {
+			filled.WriteString(filler)
+		}
+	}
+	return strings.ReplaceAll(align(filled.String()), filler, "")
+}
+
 func (t *table) fit(rows []string) (lines []string) {
-	aligned := strings.Split(align(strings.Join(rows, "\n")), "\n")
+	aligned := strings.Split(alignWide(strings.Join(rows, "\n")), "\n")
 	for i, row := range rows {
 		line := strings.TrimRight(aligned[i], " ")
 		lastTab := strings.LastIndexByte(row, '\t')

@@ -1,10 +1,11 @@
 package doctor
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/charmbracelet/x/ansi"
+
+	"pgha/internal/ui/prose"
 )
 
 // Width is the number of columns of a terminal. The zero value, for a pipe or a file, leaves each text on one line.
@@ -36,7 +37,7 @@ func (w Width) Advice(prefix, text string) (lines string) {
 		return w.wrap(prefix, text)
 	}
 	for text != "" {
-		before, command, after := cutCommand(text)
+		before, command, after := prose.CutShellCommand(text)
 		if before == "" && lines == "" {
 			before = "run:"
 		}
@@ -49,49 +50,4 @@ func (w Width) Advice(prefix, text string) (lines string) {
 		prefix, text = indent, strings.TrimLeft(after, ",;. ")
 	}
 	return lines
-}
-
-// programs are the first words of the commands that remedies contain.
-var programs = strings.Fields(`pgha apt apt-get apt-mark chattr chmod chown chronyc cp df dpkg du install ip journalctl kill ldconfig ls
-	mkdir mount mv nft ps rm sed sudo swapoff sysctl systemctl systemd-run timedatectl top truncate ufw umount`)
-
-// proseWords end a command that no punctuation ends.
-var proseWords = strings.Fields("again and ends for here if lists or otherwise shows then there when")
-
-// cutCommand cuts a text around its first command, which begins the text or follows a colon or the word "then".
-func cutCommand(text string) (before, command, after string) {
-	for start := range text {
-		before = text[:start]
-		if start > 0 && !strings.HasSuffix(before, ": ") && !strings.HasSuffix(before, " then ") && before != "then " {
-			continue
-		}
-		program, arguments, _ := strings.Cut(text[start:], " ")
-		isProse := strings.HasPrefix(arguments, "on ") || strings.HasPrefix(arguments, "the ") // as in "install the package"
-		if slices.Contains(programs, program) && !isProse {
-			end := start + commandLen(text[start:])
-			return before, text[start:end], text[end:]
-		}
-	}
-	return text, "", ""
-}
-
-// commandLen returns the length of the command at the start of a text. A semicolon ends it only before prose, because shells use it too.
-func commandLen(text string) int {
-	var quote rune
-	for i, r := range text {
-		nextWord, _, _ := strings.Cut(strings.TrimLeft(text[i:], "; "), " ")
-		switch {
-		case i > 0 && text[i-1] == '\\' && quote != '\'':
-		case r == quote:
-			quote = 0
-		case quote != 0:
-		case r == '\'' || r == '"':
-			quote = r
-		case strings.HasPrefix(text[i:], ", "), strings.HasPrefix(text[i:], " ("):
-			return i
-		case (r == ' ' || r == ';') && slices.Contains(proseWords, strings.TrimRight(nextWord, ",:")):
-			return i
-		}
-	}
-	return len(text)
 }

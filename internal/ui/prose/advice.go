@@ -31,7 +31,7 @@ func (f CommandFinder) SplitAdvice(s api.Status, line string) (spans []Span) {
 	return append(spans, f.SplitEndingWith(line, declared...)...)
 }
 
-// SplitEndingWith is [CommandFinder.Split] for a text that may end with one of these commands. They can be of any program.
+// SplitEndingWith is [CommandFinder.Split] for the commands of any program. The text may end with one of the given ones.
 func (f CommandFinder) SplitEndingWith(text string, commands ...string) []Span {
 	last := ""
 	for _, command := range commands {
@@ -40,7 +40,7 @@ func (f CommandFinder) SplitEndingWith(text string, commands ...string) []Span {
 		}
 	}
 	if last == "" {
-		return f.Split(text)
+		return f.splitWithShell(text)
 	}
-	return append(f.Split(strings.TrimSuffix(text, last)), Span{Text: last, Command: true})
+	return append(f.splitWithShell(strings.TrimSuffix(text, last)), Span{Text: last, Command: true})
 }

@@ -60,3 +60,15 @@ func TestSplitAdviceOffersOnlyDeclaredCommands(t *testing.T) {
 		t.Errorf("the commands are %q", offered)
 	}
 }
+
+func TestCommandsOfOtherProgramsStayWhole(t *testing.T) {
+	for text, want := range map[string]string{
+		"run: chown postgres: /a && chown -R postgres: /a/b": "run:\n  chown postgres: /a && chown -R postgres: /a/b",
+		"it is read-only: mount it again with write access":  "it is read-only: mount it\nagain with write access",
+		"apt cannot install the package at this time":        "apt cannot install the\npackage at this time",
+	} {
+		if got := strings.Join(Wrap("", finder.SplitEndingWith(text), 26), "\n"); got != want {
+			t.Errorf("%q:\n%s\nwant:\n%s", text, got, want)
+		}
+	}
+}

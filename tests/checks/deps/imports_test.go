@@ -69,7 +69,7 @@ var restricted = map[string][]string{
 	"embedded": { // links etcd's server
 		"cmd/pgha", "internal/setup", "internal/daemon", "internal/daemon/etcd", "internal/daemon/telemetry", "internal/ops/recovery",
 	},
-	"internal/ui":  {"cmd/pgha", "internal/ui/web"},
+	"internal/ui":  {"cmd/pgha", "internal/ui/doctor", "internal/ui/web"},
 	"internal/lab": {"cmd/pgha", "internal/lab/demobed"},
 	"docs":         {"cmd/pgha"},
 }

@@ -42,7 +42,7 @@ func (r *testRig) findDamageOnSchedule(t *testing.T, primary, replica string) {
 	if skipped := dataOf(s, replica); skipped.Skipped != 1 || skipped.IsDamaged() {
 		t.Errorf("the pages that a backup has just read were read again: %+v", skipped)
 	}
-	r.MustFail(t, "witness", []string{"status"}, "the index public.cold_pkey", "(checksums by a backup)")
+	r.MustFail(t, "witness", []string{"status", "--verbose"}, "the index public.cold_pkey", "(checksums by a backup)")
 	r.MustRun(t, replica, "recover", "data", "--yes")
 	r.requireLeader(t, primary)
 }

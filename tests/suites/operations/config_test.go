@@ -132,8 +132,8 @@ func (r *testRig) testConfigParameters(t *testing.T, w *testbed.Writer) {
 		t.Errorf("nothing was to change: %+v", again)
 	}
 	text := r.MustRun(t, "n1", "config", "unset", "--node", "n2", "postgresql.work_mem")
-	if result, _, ok := strings.Cut(text, "\nData: "); !ok || !strings.Contains(result, "To undo: pgha config rollback") {
-		t.Errorf("the result does not precede the status: %s", text)
+	if !strings.Contains(text, "To undo: pgha config rollback") || strings.Contains(text, "\nData: ") {
+		t.Errorf("want the result without the whole status, got: %s", text)
 	}
 	r.setConfig(t, "unset", "--json", "postgresql.work_mem")
 	r.checkParameter(t, "work_mem", onBothNodes(autoTuned))
