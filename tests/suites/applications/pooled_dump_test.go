@@ -15,9 +15,8 @@ import (
 // buffer, so the reader decides how long each dump runs.
 func testPooledDumps(t *testing.T, c *clustertest.Cluster) {
 	c.Query(t, "n1", `CREATE TABLE tenants AS SELECT generate_series(1, 10) AS id; ALTER TABLE tenants ADD PRIMARY KEY (id);
-		ALTER TABLE tenants ENABLE ROW LEVEL SECURITY; CREATE POLICY few ON tenants USING (id < 3); GRANT SELECT ON tenants TO app`,
-		"-d", testbed.AppDatabase)
-	defer func() { c.Query(t, "n1", "DROP TABLE tenants", "-d", testbed.AppDatabase) }()
+		ALTER TABLE tenants ENABLE ROW LEVEL SECURITY; CREATE POLICY few ON tenants USING (id < 3); GRANT SELECT ON tenants TO app`)
+	defer func() { c.Query(t, "n1", "DROP TABLE tenants") }()
 	dump := func(flags, readAfter string) (string, error) {
 		script := fmt.Sprintf(`set -o pipefail; PGPASSWORD=%s pg_dump -h %s -U %s -t tenants -t wide %s %s | (set +o pipefail; %s; wc -l)`,
 			testbed.AppPassword, c.Addr("n2"), testbed.AppUser, flags, testbed.AppDatabase, readAfter)

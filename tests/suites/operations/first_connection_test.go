@@ -34,7 +34,7 @@ func (r *testRig) checkPrintedConnections(t *testing.T, host string) {
 	}
 
 	paste(ownerCommandRE.FindString(paste("pgha db create orphan")))
-	r.Query(t, host, "SET ROLE orphan; CREATE TABLE adopted ()", "-d", "orphan")
+	r.MustRun(t, host, "psql", "-d", "orphan", "-c", "SET ROLE orphan; CREATE TABLE adopted ()")
 	for _, name := range []string{"diary", "orphan"} {
 		r.Query(t, host, "DROP DATABASE "+name)
 		r.Query(t, host, "DROP ROLE "+name)
