@@ -231,7 +231,8 @@ func containsAll(text string, words []string) error {
 
 func (e *alertEnv) runDoctor(ctx context.Context) (string, error) {
 	out, err := e.Host("n1").Command(ctx, bin, "doctor").CombinedOutput()
-	return string(out), err
+	findings, _, _ := strings.Cut(string(out), "Checklist for production") // its commands are no remedies
+	return findings, err
 }
 
 func (e *alertEnv) alertAnnotations(ctx context.Context, name string) (string, error) {

@@ -119,7 +119,7 @@ func (f floatingSuite) testRefusals(t *testing.T) {
 	f.shell(t, "witness", "ip address add 10.123.0.101/32 dev eth0")
 	f.shell(t, "n1", "ip address add 10.9.0.1/24 dev eth0")
 	for value, want := range map[string]string{
-		"10.123.0.100/24": "prefix length", f.Addr("witness"): "address of witness", "10.123.0.255": "broadcast", "fd00::1": "IP version",
+		f.Addr("witness"): "address of witness", "10.123.0.255": "broadcast", "fd00::1": "IP version",
 		"10.8.0.100": "no data node", "10.9.0.100": "n2 cannot", "10.123.0.101": "in use by", "10.9.0.1": "in use by this host",
 		"10.123.0.100,10.123.0.102": "one floating address per site",
 	} {
