@@ -88,8 +88,8 @@ func TestParseInfo(t *testing.T) {
 		StopLSN: 0x5000100, Size: 22992591, StoredSize: 464, Damaged: true,
 	}
 	got, err := ParseInfo([]byte(twoBackups))
-	if diff := cmp.Diff(Info{Repos: []RepoInfo{{Number: 1}}, Backups: []Backup{full, incremental}, Running: true}, got); err != nil ||
-		diff != "" {
+	want := Info{Repos: []RepoInfo{{Number: 1, Archives: []string{"15-1"}}}, Backups: []Backup{full, incremental}, Running: true}
+	if diff := cmp.Diff(want, got); err != nil || diff != "" {
 		t.Errorf("%v (-want +got):\n%s", err, diff)
 	}
 

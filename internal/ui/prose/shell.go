@@ -33,7 +33,8 @@ func CutShellCommand(text string) (before, command, after string) {
 	return text, "", ""
 }
 
-// shellCommandLen returns the length of the command at the start of a text. A semicolon ends it only before prose, because shells use it too.
+// shellCommandLen returns the length of the command at the start of a text.
+// A semicolon ends it only before prose, because shells use it too.
 func shellCommandLen(text string) int {
 	var quote rune
 	for i, r := range text {
