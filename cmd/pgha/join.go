@@ -33,10 +33,14 @@ func joinCommand() *cli.Command {
 	}
 }
 
-// readToken reads the join token from the argument or from --token-file.
+// readToken reads the join token from the argument or from --token-file. On a terminal it asks for a missing one.
 func readToken(c *cli.Context) (cluster.Token, error) {
 	text := strings.Join(c.Args().Slice(), " ")
-	switch file := c.String("token-file"); {
+	file := c.String("token-file")
+	if file == "" && text == "" && isTypedInput("-") {
+		file = "-"
+	}
+	switch {
 	case file != "" && text != "":
 		return cluster.Token{}, errors.New("give the token as an argument or with --token-file, not both")
 	case file != "":
