@@ -146,7 +146,16 @@ func (m *Manager) OpenRawSocket(ctx context.Context) (int, error) {
 }
 
 // runOnHost runs a host task outside the sandbox, or in this process if there is no sandbox.
+// Runs of the same task take turns, because they share a unit name and an output file.
 func (m *Manager) runOnHost(ctx context.Context, task string, args ...string) error {
+	stored, _ := m.hostTaskTurns.LoadOrStore(task, make(chan struct{}, 1))
+	turn := stored.(chan struct{})
+	select {
+	case turn <- struct{}{}:
+		defer func() { <-turn }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	if m.deps.Foreground {
 		return RunHostTask(ctx, m.n.Paths, task, args, io.Discard)
 	}
