@@ -55,7 +55,7 @@ func (s screen) optional(label, sentence string) []string {
 // describeHealth returns the first line, whose first word scripts read.
 func describeHealth(s api.Status) string {
 	text := s.Verdict
-	silent := memberNames(s, func(m api.MemberStatus) bool { return !m.Reachable && m.Waiting == "" })
+	silent := memberNames(s, isSilent)
 	switch {
 	case s.Health == api.Healthy:
 		text = "any one host can fail"
@@ -74,9 +74,11 @@ func describeHealth(s api.Status) string {
 	return strings.ToUpper(s.Health.String()) + ": " + text
 }
 
+// isSilent reports whether the member does not answer, other than during its join.
+func isSilent(m api.MemberStatus) bool { return !m.Reachable && m.Waiting == "" }
+
 // isSettingUp reports whether hosts are missing, and all others work.
 func isSettingUp(s api.Status) bool {
-	isSilent := func(m api.MemberStatus) bool { return !m.Reachable && m.Waiting == "" }
 	return s.Leader != "" && len(s.Members) < completeCluster && !slices.ContainsFunc(s.Members, isSilent)
 }
 
