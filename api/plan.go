@@ -54,7 +54,7 @@ func SwitchoverPlan(from, to string) Plan {
 	return Plan{
 		Title: fmt.Sprintf("Switch the primary over from %s to %s", from, to),
 		Steps: []string{
-			fmt.Sprintf("%s writes a checkpoint, stops accepting writes and is fenced.", from),
+			fmt.Sprintf("%s writes a checkpoint, stops accepting writes and blocks its clients.", from),
 			fmt.Sprintf("%s has every acknowledged commit and is promoted.", to),
 			fmt.Sprintf("%s rejoins as a replica.", from),
 		},

@@ -83,10 +83,10 @@ func (p RecoverPlan) Plan() Plan {
 	}
 	out.Steps = append(out.Steps, p.Repository...)
 	if p.Detached {
-		out.Title += ", as a detached copy"
-		out.Steps = append(out.Steps, "The copy loses its backup settings, floating address, notification targets and strict mode.",
+		out.Title += ", as a detached cluster"
+		out.Steps = append(out.Steps, "It loses its backup settings, floating address, notification targets and strict mode.",
 			"Its subscriptions, foreign servers and scheduled jobs are disconnected. The original's nodes never learn of it.")
-		out.Warning = "This cannot be undone: run it only on a copy of a host."
+		out.Warning = "This cannot be undone: run it only on a cloned VM."
 	} else if len(p.Lost) > 0 {
 		out.Steps = append(out.Steps,
 			fmt.Sprintf("Lost: %s. These nodes are permanently removed from the member list; to return, "+

@@ -34,7 +34,7 @@ def describe(operation: str) -> str:
 
 
 def report_waiting(operation: str) -> None:
-    report('problem', describe(operation) + '. It is copied again when another node is the primary and failover is not paused')
+    report('problem', describe(operation) + '. It is rebuilt when another node is the primary and failover is not paused')
 
 
 def keep_unreplayed(ha: Any, leader: Any) -> None:

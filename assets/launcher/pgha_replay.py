@@ -37,5 +37,5 @@ def may_replay(server: Any) -> bool:
     if origin == unfinished.COPY:
         failed_copies.add(reason + '. Until the copy has ended, move no database, and change none that serves as a template')
     elif origin == unfinished.REWIND:
-        report('event', 'the data must be replaced by a copy of the primary: ' + reason)
+        report('event', 'the data must be rebuilt from the primary: ' + reason)
     return False

@@ -152,7 +152,7 @@ def move_aside(server: Any, kind: str, reason: str) -> str:
     fsync(os.path.dirname(data_dir))
     server.set_role('uninitialized')
     report('problem', '')
-    report('event', '%s. The data was moved to %s, and the primary is copied' % (reason, aside))
+    report('event', '%s. The data was moved to %s, and the node is rebuilt' % (reason, aside))
     return aside
 
 

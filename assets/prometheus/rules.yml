@@ -80,7 +80,7 @@ groups:
             PostgreSQL on {{ $labels.node }} runs as the primary, but is fenced, and no replica was promoted: clients cannot write. A
             primary is fenced when it cannot renew its write lease with a quorum.
           data: "No. A fenced primary acknowledges no commits."
-          action: "`pgha status` shows the reason for the fencing. If quorum is lost, start the voters that it lists."
+          action: "`pgha status` shows the reason for the fencing. If quorum is lost, start the nodes that it lists."
           runbook: docs/status.md#when-the-primary-stays-fenced
 
       # The write lease is renewed every 0.5 s, so 80% of it remains on average. Below 50%, some
@@ -415,10 +415,10 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: etcd has no quorum"
           description: >-
-            Too few etcd voters are up. Writes continue only while every node still answers the primary; otherwise clients cannot write.
+            Too few nodes that vote are up. Writes continue only while every node still answers the primary; otherwise clients cannot write.
           data: "No."
           action: >-
-            `pgha status` lists the voters that are down: start them. If they are permanently lost: `pgha recover quorum` on the surviving
+            `pgha status` lists the nodes that are down: start them. If they are permanently lost: `pgha recover quorum` on the surviving
             data node.
           runbook: docs/runbooks/recover.md
 
@@ -431,10 +431,10 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: etcd loses quorum if another voter fails"
-          description: "One of etcd's voters is down. The loss of another one stops writes."
+          summary: "{{ $labels.cluster }}: etcd loses quorum if another node fails"
+          description: "One of the nodes that vote is down. The loss of another one stops writes."
           data: "No."
-          action: "`pgha status` shows which voter is down. Start its host, or replace it: `pgha member replace NODE`."
+          action: "`pgha status` shows which node is down. Start its host, or replace it: `pgha member replace NODE`."
           runbook: docs/runbooks/replace-a-vm.md
 
       # The leader sends a heartbeat every 0.1 s. Writes that slow cause elections and missed write
@@ -732,7 +732,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: no restore check has passed for {{ $value | humanizeDuration }}"
-          description: "The weekly restore check could not run. It needs a data node with enough free space for a restored copy."
+          description: "The weekly restore check could not run. It needs a data node with enough free space for a temporary instance."
           data: "Unknown until a restore check passes."
           action: "`pgha backup check --now` shows what prevents the check."
           runbook: docs/runbooks/point-in-time-recovery.md#the-restore-check

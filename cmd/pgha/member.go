@@ -13,7 +13,7 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-var allowEvenFlag = &cli.BoolFlag{Name: "allow-even", Usage: "accept that an even number of etcd voters remains"}
+var allowEvenFlag = &cli.BoolFlag{Name: "allow-even", Usage: "accept that an even number of nodes will vote"}
 
 func memberCommand() *cli.Command {
 	return &cli.Command{

@@ -70,9 +70,9 @@ func describeResult(request any, result json.RawMessage) string {
 	case api.ReinitRequest:
 		r := decodeResult[api.ReinitResult](result)
 		if r.Aside != "" {
-			return fmt.Sprintf("%s has a new copy of the data. Its former data is in %s.", req.Node, r.Aside)
+			return fmt.Sprintf("%s is rebuilt. Its former data is in %s.", req.Node, r.Aside)
 		}
-		return req.Node + " has a new copy of the data."
+		return req.Node + " is rebuilt."
 	case api.MemberRemoveRequest:
 		return req.Name + " is removed from the cluster."
 	}

@@ -29,7 +29,7 @@ const psqlPrimaryTimeout = 5 * time.Second
 func psqlCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "psql",
-		Usage:     "run psql as the superuser on the primary, another --node, or the restored copy (--beside)",
+		Usage:     "run psql as the superuser on the primary, another --node, or the temporary instance (--beside)",
 		ArgsUsage: "[--node NAME | --beside] [psql's own options and arguments]",
 		// All options except a leading --node or --beside are passed to psql.
 		SkipFlagParsing: true,

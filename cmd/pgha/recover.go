@@ -15,7 +15,7 @@ import (
 
 var allowLossFlag = &cli.BoolFlag{Name: "allow-data-loss", Usage: "continue even if acknowledged commits may be lost"}
 
-var detachFlag = &cli.BoolFlag{Name: "detach", Usage: "on a test copy of a VM: start a copy that shares nothing with the original"}
+var detachFlag = &cli.BoolFlag{Name: "detach", Usage: "on a cloned VM: start a detached cluster that shares nothing with the original"}
 
 // generationFlags returns the flags of a command that starts a generation.
 func generationFlags(own ...cli.Flag) []cli.Flag {
@@ -52,8 +52,8 @@ func recoverDataCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "data",
 		Usage: "repair damaged data from the node that has an intact copy",
-		Description: "Verifies all data nodes. It then rebuilds indexes and maps, copies a damaged replica again, or switches over and\n" +
-			"copies the former primary. Without an intact copy it changes nothing, and shows how to restore from a backup.",
+		Description: "Verifies all data nodes. It then rebuilds indexes and maps, rebuilds a damaged replica, or switches over and\n" +
+			"rebuilds the former primary. Without an intact copy it changes nothing, and shows how to restore from a backup.",
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "discard", Usage: "delete a damaged copy instead of moving it aside"},
 			timeoutFlag, yesFlag, jsonFlag, dryRunFlag,

@@ -84,7 +84,7 @@ func reinitCommand() *cli.Command {
 		Name: "reinit", ArgsUsage: "NODE",
 		Usage: "rebuild a replica from the primary",
 		Description: "The old data is moved aside, which needs free space. With --discard it is\n" +
-			"deleted, after the primary's data is verified. Until the copy is complete, the data is on the primary alone.",
+			"deleted, after the primary's data is verified. Until the rebuild is complete, the data is on the primary alone.",
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "discard", Usage: "delete the old data first, if there is no space for two copies"},
 		}, operationFlags...),

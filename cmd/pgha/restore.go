@@ -34,8 +34,8 @@ var errTransactionWithoutTable = errors.New("--transaction needs --table: use th
 
 func restoreCommand() *cli.Command {
 	return &cli.Command{
-		Name: "restore", Usage: "restore a table, a read-only copy or the whole cluster to an earlier time",
-		Description: "pgha restore --to \"2026-12-21 14:02:59+00\" --beside restores a temporary read-only copy on the replica's host,\n" +
+		Name: "restore", Usage: "restore a table, a temporary instance or the whole cluster to an earlier time",
+		Description: "pgha restore --to \"2026-12-21 14:02:59+00\" --beside starts a temporary instance on the replica's host,\n" +
 			"which you can query with pgha psql --beside. The live database keeps running.\n" +
 			"With --table one table is restored. If it still exists, the old rows go into a separate schema.\n" +
 			"Without --to, --table finds when the table was dropped or truncated in the last two hours.\n" +
@@ -45,12 +45,12 @@ func restoreCommand() *cli.Command {
 			"If a wrong clock makes a time ambiguous, pgha offers positions such as lsn:0/3000148@2.",
 		UsageText: "pgha restore --table orders   # after a DROP or TRUNCATE\n" +
 			"pgha restore find orders   # after a wrong UPDATE or DELETE\n" +
-			"pgha restore --to 14:02+01 --beside   # a read-only copy\n" +
+			"pgha restore --to 14:02+01 --beside   # a temporary instance\n" +
 			"pgha psql --beside\n" +
 			"pgha restore --to 14:02+01   # restore the whole cluster",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "the `TIME` to restore to"},
-			&cli.BoolFlag{Name: "beside", Usage: "restore into a temporary read-only instance"},
+			&cli.BoolFlag{Name: "beside", Usage: "restore into a read-only temporary instance"},
 			&cli.GenericFlag{Name: "table", Value: new(countedString),
 				Usage: "restore only the table `NAME`, such as orders or sales.orders"},
 			&cli.StringFlag{Name: "database", Aliases: []string{"d"}, Usage: "the `DATABASE` of --table, if several have such a table"},
@@ -123,7 +123,7 @@ func restoreDatabase(c *cli.Context) error {
 }
 
 func printSideInstance(out io.Writer, b api.Beside, verbose bool) {
-	fmt.Fprintf(out, "The restored copy is on %s. To read it, as root on a data node:\n    pgha psql --beside -d DATABASE\n", b.Node)
+	fmt.Fprintf(out, "The temporary instance is on %s. To read it, as root on a data node:\n    pgha psql --beside -d DATABASE\n", b.Node)
 	if verbose && b.To != "latest" { // "latest" would then select a newer state
 		fmt.Fprintf(out, "To restore a table from it:\n    pgha restore --to %s --table TABLE -d DATABASE\n", remedy.Quote(b.To))
 	}
@@ -175,7 +175,7 @@ func execPsqlOnSideInstance(ctx context.Context, args []string) error {
 		return err
 	}
 	if len(instances) == 0 {
-		return errors.New("there is no restored copy: create one with pgha restore --to TIME --beside")
+		return errors.New("there is no temporary instance: create one with pgha restore --to TIME --beside")
 	}
 	cfg, err := config.Load(config.DefaultPaths().Config())
 	if err != nil {
@@ -186,7 +186,7 @@ func execPsqlOnSideInstance(ctx context.Context, args []string) error {
 		i = 0
 		instances[i].SocketDir, err = localClient().RelayBeside(ctx, instances[i])
 		if err != nil {
-			return fmt.Errorf("cannot reach the restored copy (%w): run this command on %s", err, instances[i].Node)
+			return fmt.Errorf("cannot reach the temporary instance (%w): run this command on %s", err, instances[i].Node)
 		}
 	}
 	return execSuperuserPsql(args, "PGHOST="+filepath.Clean(instances[i].SocketDir), "PGPORT=5432")
@@ -209,7 +209,7 @@ func backupCheckCommand() *cli.Command {
 	return &cli.Command{
 		Name: "check", Usage: "show the result of the last restore check, or run one --now",
 		Description: "A check restores the latest state into a temporary instance, verifies the latest heartbeat, reads every\n" +
-			"table and index, and deletes the copy. A real restore would take as long as the check's restore.",
+			"table and index, and deletes the instance. A real restore would take as long as the check's restore.",
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "now", Usage: "run a restore check"}, restoreTimeoutFlag, jsonFlag, dryRunFlag},
 		Action: func(c *cli.Context) error {
 			var last *api.RestoreCheck

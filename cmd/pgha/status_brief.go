@@ -144,7 +144,7 @@ func activityLines(w screen, s api.Status) (lines []string) {
 		lines = append(lines, w.labeled("Running: ", line)...)
 	}
 	if s.Detached {
-		lines = append(lines, "This is a DETACHED COPY of the cluster "+s.Cluster+".")
+		lines = append(lines, "This is a DETACHED CLUSTER, cloned from "+s.Cluster+".")
 	}
 	return append(lines, w.optional("This node is starting: ", s.Waiting)...)
 }

@@ -110,7 +110,7 @@ func describeGeneration(s api.Status) (text string) {
 		text = fmt.Sprintf(", generation %d", s.Generation)
 	}
 	if s.Detached {
-		text += ", DETACHED COPY"
+		text += ", DETACHED CLUSTER"
 	}
 	return text
 }

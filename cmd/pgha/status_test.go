@@ -61,10 +61,10 @@ Read-only   10.0.0.1:5433  10.0.0.2:5433
 		{"two nodes, no witness", func(s *api.Status) {
 			s.Members = s.Members[:2]
 			s.Members[0].EtcdLeader, s.Members[1].Etcd, s.Members[1].LagBytes = true, "learner", 0
-			s.Health, s.Verdict = api.Degraded, "the loss of n1 is not covered: it is the only etcd voter"
+			s.Health, s.Verdict = api.Degraded, "the loss of n1 is not covered: it is the only node that votes"
 			s.ToDo = []string{"automatic failover is off: add a witness (pgha token create --witness)"}
 		}, `
-DEGRADED: the loss of n1 is not covered: it is the only etcd voter
+DEGRADED: the loss of n1 is not covered: it is the only node that votes
 Data: synchronous: every acknowledged commit is on n1 and n2
   -> automatic failover is off: add a witness (pgha token create --witness)
 

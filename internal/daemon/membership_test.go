@@ -168,9 +168,9 @@ func TestRemoveMember(t *testing.T) {
 	expectRefusal("n2", 0, "a remaining member must")
 	f.n.holds.UnblockStarts()
 	f.setReachable("n2") // n3 is unreachable
-	expectRefusal("n2", f.memberID("n2"), "only 2 of 3 voters answer")
+	expectRefusal("n2", f.memberID("n2"), "only 2 of 3 votes are present")
 	f.setReachable()
-	expectRefusal("n2", f.memberID("n2"), "only 1 of 3 voters answer")
+	expectRefusal("n2", f.memberID("n2"), "only 1 of 3 votes are present")
 
 	// A learner does not count toward the quorum.
 	store := mustStore(f.t, f.n)

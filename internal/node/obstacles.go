@@ -30,7 +30,7 @@ const (
 	StepRestart     Step = "would not start PostgreSQL again"
 	StepReboot      Step = "would not start again" // pgha restarts too
 	StepSendCopy    Step = "cannot be copied"
-	StepReceiveCopy Step = "would not start a new copy"
+	StepReceiveCopy Step = "would not start after a rebuild"
 )
 
 // decideReady returns the obstacles to a step.

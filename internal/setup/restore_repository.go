@@ -183,8 +183,8 @@ func (r *restoreRun) describeBackup(ctx context.Context) []string {
 	found := fmt.Sprintf("found cluster %q (%s) of %s", r.saved.Identity.Name, r.saved.Identity.ID, strings.Join(nodes, ", "))
 	if r.Clone {
 		return []string{
-			found, size, fmt.Sprintf("the copy %q", r.CloneName) + restored,
-			"the copy has its own CA and backups, and the original's users and passwords; its subscriptions and scheduled jobs are off",
+			found, size, fmt.Sprintf("the staging cluster %q", r.CloneName) + restored,
+			"it has its own CA and backups, and the original's users and passwords; its subscriptions and scheduled jobs are off",
 		}
 	}
 	return []string{

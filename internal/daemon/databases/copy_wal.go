@@ -69,7 +69,7 @@ func walNeedError(name string, need postgres.WALNeed) error {
 	if need.Limit <= 0 || float64(need.Bytes) < walNeedWarnRatio*float64(need.Limit) {
 		return nil
 	}
-	return fmt.Errorf("%s may run out of WAL and need a new copy, because it is behind by over half of the %s that the primary keeps: "+
+	return fmt.Errorf("%s may run out of WAL and need a rebuild, because it is behind by over half of the %s that the primary keeps: "+
 		`write less or, if the primary's disk has room, run pgha psql -c "ALTER SYSTEM SET max_slot_wal_keep_size = '%dMB'" -c "SELECT pg_reload_conf()"`,
 		name, config.FormatBytes(uint64(need.Limit)), 2*need.Limit>>20)
 }

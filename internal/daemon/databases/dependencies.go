@@ -166,7 +166,7 @@ func missingDependencies(self string, s postgres.DependencyReport, packages map[
 			l.Text = "this host has no such directory, but a tablespace needs it"
 			l.Mend = "mount the disk that holds " + dep.Name
 			if s.Recovery { // a primary may have the only copy
-				l.Mend += ", or make a new copy: pgha reinit " + self
+				l.Mend += ", or rebuild the node: pgha reinit " + self
 			}
 		case postgres.DependencyAccess:
 			l.What = dbNames

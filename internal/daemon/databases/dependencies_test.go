@@ -55,7 +55,7 @@ func TestMissingDependencies(t *testing.T) {
 			"/usr/share/x/tsearch_data has no such file here, so text searches and writes that use it in database app fail",
 			"copy it from the other data node", "has no dictionary de.affix, which database app uses for text search"},
 		{"table space", true, []postgres.Dependency{missing(postgres.DependencyTablespace, "/srv/fast")}, "table space in /srv/fast",
-			"no such directory", "mount the disk that holds /srv/fast, or make a new copy: pgha reinit n2", "has no directory /srv/fast"},
+			"no such directory", "mount the disk that holds /srv/fast, or rebuild the node: pgha reinit n2", "has no directory /srv/fast"},
 		{"a database that is broken", true,
 			[]postgres.Dependency{missing(postgres.DependencyAccess, "invalid page", "app")}, "database app",
 			"connections to database app fail here: invalid page", "pgha logs postgres", "cannot open database app: invalid page"},

@@ -45,7 +45,7 @@ func (c *checker) restoreHistory(ctx context.Context, server postgres.Probe) err
 		return nil // the file is back, or the whole data directory is being replaced
 	}
 	if source == "" {
-		const lost = "%s was deleted, and every copy needs it. No running node or reachable backup has it. If it is lost for good, %s"
+		const lost = "%s was deleted, and every rebuild needs it. No running node or reachable backup has it. If it is lost for good, %s"
 		if server.Kind != postgres.Primary {
 			return fmt.Errorf(lost, path, "follow the advice for the primary")
 		}

@@ -55,7 +55,7 @@ func afterExclusion(self api.MemberStatus) api.NextSteps {
 		"and join again with a token from there (pgha token create)"
 	overrule := run(self.Name, "pgha recover quorum --overrule")
 	overrule.Loses = "the commits of the new generation"
-	overrule.Text = "if it was a test copy or a mistake, power it off, give up its commits, and run on the last primary: " + overrule.Command
+	overrule.Text = "if it was a cloned VM or a mistake, power it off, give up its commits, and run on the last primary: " + overrule.Command
 	if !isDataNode(self) {
 		overrule = api.NextStep{Action: api.StepAskNode, Text: overrule.Text}
 	}

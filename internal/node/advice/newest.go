@@ -172,7 +172,7 @@ func startGeneration(f Facts, m api.MemberStatus) choice {
 	}
 	c := choice{NextStep: run(m.Name, command), reason: strings.ReplaceAll(m.Recovery.Text, "this node", m.Name)}
 	if !slices.ContainsFunc(f.Members, func(other api.MemberStatus) bool { return other.Reachable && other.Name != m.Name }) {
-		c.reason = strings.TrimPrefix(c.reason+"; if this is a test copy of a VM, see pgha help vm-backups", "; ")
+		c.reason = strings.TrimPrefix(c.reason+"; if this is a cloned VM, see pgha help vm-backups", "; ")
 	}
 	c.Loses = "any commits that neither " + m.Name + " nor its backup repository has"
 	c.StopFirst = names(f.membersWhere(func(other api.MemberStatus) bool {

@@ -86,7 +86,7 @@ func restartReplica(f Facts, m api.MemberStatus) api.NextSteps {
 		return api.NextSteps{run(f.commandNode(), "pgha resume")}
 	case needsCopy:
 		if m.DataDir.State == api.DataDirBroken {
-			reinit.Text = "let pgha keep that directory, and copy the primary: " + reinit.Command
+			reinit.Text = "let pgha keep that directory, and rebuild the replica: " + reinit.Command
 		}
 		return unlessLastIntactCopy(f, m, reinit)
 	case m.Data.IsDamaged():

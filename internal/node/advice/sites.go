@@ -49,7 +49,7 @@ func finishSiteMove(f Facts) api.NextSteps {
 		step.Command, step.Loses = moveCommand+" --allow-data-loss", "any commits that "+f.Self+" lacks"
 		step.IfLost = names(silent)
 	}
-	step.Text = "site " + f.Sites.Active + " still has etcd's voters; if it stays down, finish with " + step.Command
+	step.Text = "site " + f.Sites.Active + " still has the nodes that vote; if it stays down, finish with " + step.Command
 	return append(StartHosts(names(silent)...), step)
 }
 

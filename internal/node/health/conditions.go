@@ -119,11 +119,11 @@ func topologyConditions(o observation) api.Conditions {
 		c := api.CodeNoWitness.New("there is no witness: automatic failover is off", addWitness)
 		return api.Conditions{c.ShownAs("automatic failover is off: add a witness" + api.Paren(addWitness))}
 	case voters == 1:
-		c := api.CodeVotersPending.New("only one node is a voter so far: automatic failover is off",
+		c := api.CodeVotersPending.New("only one node votes so far: automatic failover is off",
 			"wait until all are in sync: pgha status")
 		return api.Conditions{c.ShownAs("wait: the new members become voters when both are in sync")}
 	case voters > 0 && voters%2 == 0: // no voters are known while the local etcd member is down
-		c := api.CodeEvenVoters.New(fmt.Sprintf("etcd has %d voters, and the loss of either half stops it", voters), addWitness)
+		c := api.CodeEvenVoters.New(fmt.Sprintf("%d nodes vote, and the loss of either half stops the cluster", voters), addWitness)
 		return api.Conditions{c.ShownAs(c.Message + ": add a member" + api.Paren(addWitness))}
 	}
 	return nil

@@ -36,7 +36,7 @@ func singlePointsOfFailure(o observation, voters int) (gaps api.Conditions) {
 		if remaining < voters/2+1 {
 			reason := "etcd would lose its quorum"
 			if voters == 1 && lost.Voter() {
-				reason = "it is the only etcd voter"
+				reason = "it is the only node that votes"
 			}
 			addGap(lost.Name, reason)
 			continue

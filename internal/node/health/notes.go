@@ -100,7 +100,7 @@ func lostAddress(name string, own netip.Addr, have []net.Addr, others bool) api.
 		lost.Command = reboot
 		return api.Conditions{lost}
 	}
-	other := "; if all hosts have new ones: pgha help all-hosts-have-new-addresses; on a test copy: pgha help vm-backups"
+	other := "; if all hosts have new ones: pgha help all-hosts-have-new-addresses; on a cloned VM: pgha help vm-backups"
 	if others {
 		other = ", or pgha reset and join again"
 	}

@@ -63,7 +63,7 @@ func describeQuorumLoss(o observation, v verdict) verdict {
 	voters, votes := api.CountVoters(o.members)
 	down := unreachableNames(o.members, api.MemberStatus.Voter)
 	v.outage = api.CodeQuorumLost
-	v.text = fmt.Sprintf("%s: %d of %d voters are not a quorum, so clients cannot write",
+	v.text = fmt.Sprintf("%s: %d of %d votes is not a majority, so clients cannot write",
 		strings.Join(append(describeUnreachable(down), describeEtcdOutages(o.members)...), " and "), votes, voters)
 	if len(down) > 0 && slices.ContainsFunc(o.reported.On(o.self), advice.BlocksMembers) {
 		v.text = "this host is cut off from " + api.AndList(down) + ": clients cannot write through it, but the others may still serve"

@@ -56,7 +56,7 @@ func siteConditions(o observation) (out api.Conditions) {
 			out = append(out, api.CodeSiteLagging.New(message, "check the link, and run on "+m.Name+": pgha doctor").On(m.Name))
 		}
 		if m.Name == o.leader && m.Site != o.sites.active && !o.sites.moving {
-			message := fmt.Sprintf("the primary %s is in site %s, but etcd's voters are still in site %s", m.Name, m.Site, o.sites.active)
+			message := fmt.Sprintf("the primary %s is in site %s, but the votes are still in site %s", m.Name, m.Site, o.sites.active)
 			remedy := "repeat pgha site move on " + m.Name + ", or go back with pgha switchover"
 			out = append(out, api.CodeSiteMoveUnfinished.New(message, remedy).On(m.Name))
 		}

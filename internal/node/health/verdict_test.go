@@ -36,18 +36,18 @@ func TestAssess(t *testing.T) {
 		{"etcd is of no use here", func(o *observation) { o.hasView = false; o.reported = reportedBy("n1", "etcd: its data is damaged") },
 			api.Unknown, false, "cannot read", "its data is damaged", false},
 		{"no majority", func(o *observation) { o.quorum = false; o.members[1].Reachable = false; o.members[2].Reachable = false },
-			api.NoLeader, false, "n2 and w do not answer: 1 of 3 voters are not a quorum", "n2, w", false},
+			api.NoLeader, false, "n2 and w do not answer: 1 of 3 votes is not a majority", "n2, w", false},
 		{"etcd has just lost its leader", func(o *observation) { o.quorum, o.electing = false, true },
 			api.Healthy, true, "survivable now", "", true},
 		{"etcd has just lost its leader and the majority", func(o *observation) {
 			o.quorum, o.electing, o.members[1].Reachable, o.members[2].Reachable = false, true, false, false
-		}, api.NoLeader, false, "1 of 3 voters are not a quorum", "n2, w", false},
+		}, api.NoLeader, false, "1 of 3 votes is not a majority", "n2, w", false},
 		{"etcd elects", func(o *observation) { o.quorum = false }, api.NoLeader, false, "etcd is electing a leader", "wait", true},
 		{"the only voter is lost, as a learner sees it", func(o *observation) {
 			o.hasView = false
 			o.members = o.members[:2]
 			o.members[0].Reachable, o.members[1].Etcd = false, api.EtcdLearner
-		}, api.NoLeader, false, "n1 does not answer: 0 of 1 voters", "bring back n1", false},
+		}, api.NoLeader, false, "n1 does not answer: 0 of 1 votes", "bring back n1", false},
 		{"no primary", func(o *observation) { o.leader = ""; o.members[0].Postgres = "" },
 			api.NoLeader, false, "no primary", "logs patroni", false},
 		{"no primary, and its host is gone", func(o *observation) { o.leader = ""; o.members[0].Reachable = false },
@@ -110,7 +110,7 @@ func TestAssess(t *testing.T) {
 			o.members[2].EtcdAway, o.reported = api.EtcdStopped, reportedBy(o.members[2].Name, "etcd: no space")
 			o.reported[0].Code = api.CodeEtcd
 		}, api.NoLeader, false,
-			"n2 does not answer and etcd on w does not run: 1 of 3 voters are not a quorum", "pgha status\nw: etcd: no space", false},
+			"n2 does not answer and etcd on w does not run: 1 of 3 votes is not a majority", "pgha status\nw: etcd: no space", false},
 		{"cut off from etcd's leader", func(o *observation) { o.quorum, o.partitioned, o.members[2].Reachable = false, true, false },
 			api.Unknown, false, "this node's etcd is cut off from the etcd leader", "fix the link between this node and w", false},
 		{"cut off from etcd's leader alone", func(o *observation) { o.quorum, o.partitioned = false, true },
@@ -153,14 +153,14 @@ func TestAssess(t *testing.T) {
 		{"async, lag unknown", func(o *observation) { o.async = true; o.members[1].LagBytes = -1 },
 			api.Degraded, false, "lags too far", "", true},
 		{"one node", func(o *observation) { o.members = o.members[:1] }, api.Degraded,
-			false, "only etcd voter", "add a second data node", false},
+			false, "only node that votes", "add a second data node", false},
 		{"two nodes, no witness", func(o *observation) { o.members = o.members[:2]; o.members[1].Etcd = api.EtcdLearner },
-			api.Degraded, false, "n1 must not fail now: it is the only etcd voter",
+			api.Degraded, false, "n1 must not fail now: it is the only node that votes",
 			"add a witness (pgha token create --witness)", true},
 		{"a data node is missing", func(o *observation) { o.members = []api.MemberStatus{o.members[0], o.members[2]} },
 			api.Degraded, false, "lose its quorum", "add a second data node: pgha token create", false},
 		{"two learners wait", func(o *observation) { o.members[1].Etcd = api.EtcdLearner; o.members[2].Etcd = api.EtcdLearner },
-			api.Degraded, false, "only etcd voter", "become voters", true},
+			api.Degraded, false, "only node that votes", "become voters", true},
 		{"a restore", func(o *observation) {
 			o.leader, o.restoring = "", &api.Restoring{What: "the restore to latest", Node: "n1", GoOn: "pgha restore"}
 		}, api.NoLeader, false, "the restore to latest is in progress on n1",
@@ -174,7 +174,7 @@ func TestAssess(t *testing.T) {
 			o.leader, o.members, o.restoring = "", o.members[1:], &api.Restoring{Node: "n1", GoOn: "pgha restore"}
 		}, api.NoLeader, false, "in progress on n1",
 			"n1 is no longer a member, and the other nodes have the data from before the restore: pgha restore undo", false},
-		{"two voters", func(o *observation) { o.members = o.members[:2] }, api.Degraded, false, "lose its quorum", "2 voters", true},
+		{"two voters", func(o *observation) { o.members = o.members[:2] }, api.Degraded, false, "lose its quorum", "2 nodes vote", true},
 		{"the primary has lost a part", func(o *observation) { o.members[0].DataDir = broken }, api.Degraded, false,
 			"n2 must not fail now: the data directory of the primary n1 is broken", "move it back", false},
 		{"the replica has lost a part", func(o *observation) { o.members[1].DataDir = broken }, api.Degraded, false,

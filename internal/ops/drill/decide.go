@@ -85,7 +85,7 @@ func notProven(r api.DrillReport) []string {
 		limits = append(limits, "That the cluster detects a failure: a switchover is planned.")
 	}
 	if r.FencingMargin == nil || r.Fault != api.DrillIsolate {
-		limits = append(limits, "That a primary that keeps running without a network is fenced.")
+		limits = append(limits, "That a primary that keeps running without a network blocks its clients.")
 	}
 	if r.Replication == "async" {
 		limits = append(limits, "That applications lost no commit: replication is asynchronous, and only the drill's commits were counted.")

@@ -124,7 +124,7 @@ func (c forkComparison) findSilence(ctx context.Context) error {
 func (c forkComparison) check(ctx context.Context, result *forkResult) error {
 	dataDir := c.n.Config.Postgres.DataDir
 	if _, err := os.Lstat(filepath.Join(dataDir, "backup_label")); err == nil {
-		result.againstRewind = "the last rewind or copy has never started, so its files belong to no single moment"
+		result.againstRewind = "the last rewind or rebuild has never started, so its files belong to no single moment"
 		return nil
 	}
 	fork, err := c.findFork(ctx)

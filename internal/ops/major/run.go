@@ -166,7 +166,7 @@ func (p preflight) describe(req api.MajorRequest) api.Plan {
 			Title: fmt.Sprintf("Roll back to PostgreSQL %d", state.From),
 			Steps: []string{
 				fmt.Sprintf("Every write since %s is discarded.", state.Cutover.Local().Format(time.DateTime)),
-				fmt.Sprintf("%s starts with its data from before the upgrade; the other data nodes copy it.", state.RollbackNode),
+				fmt.Sprintf("%s starts with its data from before the upgrade; the other data nodes are rebuilt.", state.RollbackNode),
 			},
 			Clients: "They wait for a few seconds.",
 			Warning: warning,

@@ -69,9 +69,10 @@ func quorumBlocker(o leaveObservation) string {
 	case !o.voter:
 		return ""
 	case o.voters == 1:
-		return "it is the only etcd voter: the others would lose the cluster. Reset the others first, or add a witness so that they become voters"
+		return "it is the only node that votes: the others would lose the cluster. Reset the others first, or add a witness so that they vote too"
 	case others < (o.voters-1)/2+1:
-		return fmt.Sprintf("only %d of %d voters answer: without this node the cluster would lose its quorum", o.reachableVoters, o.voters)
+		return fmt.Sprintf("only %d of %d votes are present: without this node the cluster would lose its quorum",
+			o.reachableVoters, o.voters)
 	}
 	return ""
 }
@@ -88,7 +89,7 @@ func evenVotersBlocker(o leaveObservation) string {
 	case o.unreachable: // etcd may refuse new members until it is removed
 		alternatives = "replace the node with pgha member replace, or "
 	}
-	return fmt.Sprintf("%d voters would remain, and the loss of either half of an even number stops the cluster: %saccept it with --allow-even", o.voters-1, alternatives)
+	return fmt.Sprintf("%d votes would remain, and the loss of either half of an even number stops the cluster: %saccept it with --allow-even", o.voters-1, alternatives)
 }
 
 // removeObservation is the input to decideRemove.

@@ -21,22 +21,22 @@ func TestDecideLeave(t *testing.T) {
 		{"the last node", leaveObservation{members: 1, voters: 1, reachableVoters: 1, voter: true, leader: true},
 			true, "removing it deletes the cluster"},
 		{"the only voter of two", leaveObservation{members: 2, voters: 1, reachableVoters: 1, voter: true, leader: true, successor: "yes"},
-			false, "only etcd voter"},
+			false, "only node that votes"},
 		{"the active site's last data node", leaveObservation{members: 2, data: true, lastInSite: true}, false, "pgha site move"},
 		{"the learner of two", leaveObservation{members: 2, voters: 1, reachableVoters: 1}, true, ""},
 		{"a learner whose voter is away", leaveObservation{members: 3, voters: 2, reachableVoters: 0}, true, ""},
 		{"a voter of three", leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true}, false,
-			"2 voters would remain, and the loss of either half of an even number stops the cluster: replace the node with pgha member replace, add one first"},
+			"2 votes would remain, and the loss of either half of an even number stops the cluster: replace the node with pgha member replace, add one first"},
 		{"a voter of three, knowingly",
 			leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true, allowEven: true}, true, ""},
 		{"a voter of three, with a learner for its place",
 			leaveObservation{members: 4, voters: 3, reachableVoters: 3, voter: true, learners: 1}, true, ""},
 		{"a voter of three, one away", leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true},
-			false, "only 2 of 3 voters answer"},
+			false, "only 2 of 3 votes are present"},
 		{"a voter of two", leaveObservation{members: 2, voters: 2, reachableVoters: 2, voter: true}, true, ""},
 		{"a voter of two, the other away", leaveObservation{members: 2, voters: 2, reachableVoters: 1, voter: true},
-			false, "only 1 of 2 voters answer"},
-		{"a voter of five", leaveObservation{members: 5, voters: 5, reachableVoters: 5, voter: true}, false, "4 voters would remain"},
+			false, "only 1 of 2 votes are present"},
+		{"a voter of five", leaveObservation{members: 5, voters: 5, reachableVoters: 5, voter: true}, false, "4 votes would remain"},
 		{"a voter of five, one away", leaveObservation{members: 5, voters: 5, reachableVoters: 4, voter: true, allowEven: true}, true, ""},
 		{"a voter of five, two away", leaveObservation{members: 5, voters: 5, reachableVoters: 3, voter: true}, false, "only 3 of 5"},
 		{"a dead voter of three", leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true, unreachable: true},
@@ -79,7 +79,7 @@ func TestObserveLeave(t *testing.T) {
 		return api.MemberStatus{Name: name, Reachable: true, Etcd: api.EtcdVoter, EtcdAway: etcdDown}
 	}
 	s := api.Status{Members: []api.MemberStatus{voter("n1", ""), voter("n2", ""), voter("w", api.EtcdStopped)}}
-	for name, want := range map[string]string{"w": "", "n2": "only 2 of 3 voters answer"} {
+	for name, want := range map[string]string{"w": "", "n2": "only 2 of 3 votes are present"} {
 		if got := quorumBlocker(observeLeave(node.World{}, s, name)); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("without %s: %q, want %q", name, got, want)
 		}
@@ -134,13 +134,13 @@ func TestDecideRemove(t *testing.T) {
 		{"this node", removeObservation{leaveObservation: three, name: "n1", known: known, self: true},
 			cluster.ErrBadRequest, "pgha leave"},
 		{"the witness", removeObservation{leaveObservation: with(three, func(o *leaveObservation) { o.allowEven = false }), name: "w",
-			known: known}, cluster.ErrConflict, "w cannot be removed: 2 voters would remain"},
+			known: known}, cluster.ErrConflict, "w cannot be removed: 2 votes would remain"},
 		{"the witness, knowingly", removeObservation{leaveObservation: three, name: "w", known: known}, nil, ""},
 		{"a dead node", removeObservation{leaveObservation: dead, name: "w", known: known}, nil, ""},
 		{"a dead node, and another", removeObservation{leaveObservation: with(dead, func(o *leaveObservation) { o.reachableVoters = 1 }),
-			name: "w", known: known}, cluster.ErrConflict, "only 1 of 3 voters answer"},
+			name: "w", known: known}, cluster.ErrConflict, "only 1 of 3 votes"},
 		{"the only voter", removeObservation{leaveObservation: leaveObservation{members: 2, voters: 1, reachableVoters: 1, voter: true},
-			name: "n2", known: known}, cluster.ErrConflict, "only etcd voter"},
+			name: "n2", known: known}, cluster.ErrConflict, "only node that votes"},
 		{"the primary that nobody can replace",
 			removeObservation{leaveObservation: with(three, func(o *leaveObservation) {
 				o.data, o.leader, o.noSuccessorReason = true, true, "n2 is not in sync yet"
@@ -196,7 +196,7 @@ func TestDecideReplace(t *testing.T) {
 		{"a restore has not ended on it", func(o *replaceObservation) { o.lostInRestore, o.owner, o.noPrimary = true, true, true },
 			cluster.ErrConflict, "pgha member remove n2 --allow-even, then pgha restore undo"},
 		{"joining", func(o *replaceObservation) { o.joining = true }, cluster.ErrConflict, "pgha member remove n2"},
-		{"no quorum without it", func(o *replaceObservation) { o.reachableVoters = 1 }, cluster.ErrConflict, "only 1 of 3 voters answer"},
+		{"no quorum without it", func(o *replaceObservation) { o.reachableVoters = 1 }, cluster.ErrConflict, "only 1 of 3 votes"},
 		{"the only copy", func(o *replaceObservation) { o.copies = 0 }, cluster.ErrConflict, "no other data node"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

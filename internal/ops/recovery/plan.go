@@ -64,7 +64,7 @@ func decideRecover(o recoverObservation) string {
 		return fmt.Sprintf("this is a witness: it has no data and cannot decrypt the cluster's secrets. "+
 			"Run the command on a data node (%s)", strings.Join(o.dataNodes, ", "))
 	case o.req.Detach && o.req.Repository != api.RepositoryChoice{}:
-		return "a detached copy does not use the backup repository: omit --take-over, --overrule and --no-replay"
+		return "a detached cluster does not use the backup repository: omit --take-over, --overrule and --no-replay"
 	case o.outOfService != "" && !o.diskRolledBack && !o.replaced:
 		return o.outOfService
 	case o.replaced && !o.req.Repository.Overrule && !o.req.Detach:

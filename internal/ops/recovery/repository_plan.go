@@ -76,7 +76,7 @@ func decideRepository(v repositoryView, choice api.RepositoryChoice) string {
 	switch {
 	case v.later.Number != 0 && !choice.Overrule:
 		return fmt.Sprintf("the backup repository has the later %s. To replace it and lose its commits: --overrule. "+
-			"To keep them, or to test a copy, see pgha help vm-backups", v.laterText())
+			"To keep them, or to test a cloned VM, see pgha help vm-backups", v.laterText())
 	case v.fetchProblem != "" && !choice.NoReplay:
 		return fmt.Sprintf("%s. Repeat the command when the repository is readable. "+
 			"To give up its commits until %s: --allow-data-loss --no-replay", v.brokenText(), formatTime(v.newer.Until))
@@ -152,7 +152,7 @@ func (v repositoryView) describe(choice api.RepositoryChoice, now time.Time) (li
 	switch {
 	case v.skipped == "" && v.uncheckedReason() != "":
 		add("Repository: %s. Any newer commits there are not replayed, and a cluster that still runs goes unnoticed. "+
-			"Do not continue on a test copy: pgha help vm-backups.", v.uncheckedReason())
+			"Do not continue on a cloned VM: pgha help vm-backups.", v.uncheckedReason())
 	case v.needsWatch(choice) && now.Sub(v.listed.LastWrite()) < pgbackrest.IdleTimeout:
 		add("Repository: its last write was at %s. pgha watches it for up to two minutes, and refuses if another node still writes. "+
 			"To skip that: --take-over.", formatTime(v.listed.LastWrite()))

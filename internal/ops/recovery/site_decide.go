@@ -36,7 +36,7 @@ func decideMove(o moveObservation) string {
 	case !postgresAnswers && o.isPlanned():
 		// A forced move is not refused for this: after a boot, PostgreSQL waits for an etcd quorum, which only the move restores.
 		return "PostgreSQL on this node is not a running replica" + api.Paren(cmp.Or(local.Failure, local.State)) +
-			": a rewind or a new copy ends without help; repeat when pgha status shows this node as a replica"
+			": a rewind or a rebuild ends without help; repeat when pgha status shows this node as a replica"
 	case !postgresAnswers && o.databaseProblem != "":
 		return o.databaseProblem
 	case o.isPlanned():

@@ -140,7 +140,7 @@ func (r *Recovery) moveVotes(ctx context.Context, run *ops.Run, o moveObservatio
 		case len(pending) > 0:
 			return "for " + strings.Join(pending, ", ") + " to follow"
 		case s.Conditions.Has(api.CodeVotersPending):
-			return "for the members of site " + site + " to become voters"
+			return "for the members of site " + site + " to get their votes"
 		}
 		return ""
 	})

@@ -46,7 +46,7 @@ func unfinishedCopy(n *node.Node, finish afterCopy) func(*api.ReinitResult) *ops
 
 func finishReinit(_ context.Context, n *node.Node, run *ops.Run, copied api.ReinitResult) (any, error) {
 	if n.World().Data[copied.Node].IsDamaged() {
-		run.Report("%s counts as damaged until its new copy is verified: pgha doctor --data", copied.Node)
+		run.Report("%s counts as damaged until its rebuilt data is verified: pgha doctor --data", copied.Node)
 	}
 	return copied, nil
 }
@@ -58,7 +58,7 @@ func finishRepair(ctx context.Context, n *node.Node, run *ops.Run, copied api.Re
 // awaitCopied waits until the node streams from any primary. The source of its copy is unknown, so its recorded damage remains.
 func awaitCopied(ctx context.Context, n *node.Node, run *ops.Run, begun api.ReinitResult) error {
 	name, progress := begun.Node, newCopyProgress(run)
-	err := poll.Report(ctx, run, copyProgressInterval, "wait for the copy on "+name, func(ctx context.Context) (string, bool, error) {
+	err := poll.Report(ctx, run, copyProgressInterval, "wait for the rebuild of "+name, func(ctx context.Context) (string, bool, error) {
 		s := n.Status(ctx)
 		i := slices.IndexFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == name })
 		if i < 0 {
@@ -74,7 +74,7 @@ func awaitCopied(ctx context.Context, n *node.Node, run *ops.Run, begun api.Rein
 		progress.askPrimary(ctx, n, name)
 		isInSync := s.Promise.Holds || len(s.Promise.Weakened) > 0 || m.Remote || m.NoFailover
 		follows := m.Postgres == api.Replica && !m.NotStreaming && isInSync
-		return "until " + name + " has copied the primary", follows || s.Leader == name, nil
+		return "until " + name + " is rebuilt", follows || s.Leader == name, nil
 	})
 	if err != nil {
 		return err

@@ -20,7 +20,7 @@ func planReinit(ctx context.Context, n *node.Node, req api.ReinitRequest) (api.P
 	}
 	defer from.close(ctx)
 	p := api.Plan{
-		Title: fmt.Sprintf("Replace the data of %s with a new copy from %s", req.Node, from.Leader),
+		Title: fmt.Sprintf("Rebuild %s from %s", req.Node, from.Leader),
 		Steps: []string{
 			fmt.Sprintf("PostgreSQL on %s stops, and its data is moved aside.", req.Node),
 			fmt.Sprintf("The node copies the data of %s: %s.", from.Leader, config.FormatBytes(uint64(from.bytes))),
@@ -39,7 +39,7 @@ func planReinit(ctx context.Context, n *node.Node, req api.ReinitRequest) (api.P
 		p.Warning += " See pgha help kept-data first, because " + doubt + "."
 	}
 	if state.IsDamaged() {
-		p.Warning += fmt.Sprintf(" The copy gets the damage of %s (%s), so keep the old data.", from.Leader, state.DamageText())
+		p.Warning += fmt.Sprintf(" The rebuilt data gets the damage of %s (%s), so keep the old data.", from.Leader, state.DamageText())
 	}
 	return p, nil
 }

@@ -170,7 +170,7 @@ func copyPrimary(ctx context.Context, n *node.Node, op *ops.Run, checked string,
 		}
 	default:
 		op.Report("%s: stopping PostgreSQL and moving its data aside", req.Node)
-		op.IfAborted("%s may have stopped; it restarts automatically, with its old data or a new copy: pgha status", req.Node)
+		op.IfAborted("%s may have stopped; it restarts automatically, with its old data or a rebuild: pgha status", req.Node)
 		a, err := SetAsideTask.RunOn(ctx, n, m, newSetAsideRequest(from, n.World().Data[from.Leader], req))
 		if err != nil {
 			return api.ReinitResult{}, err
@@ -180,7 +180,7 @@ func copyPrimary(ctx context.Context, n *node.Node, op *ops.Run, checked string,
 			op.Report("%s: the old data is in %s", req.Node, r.Aside)
 		}
 	}
-	n.Event(api.EventRecovery, req.Node, op.Actor(), "its data is replaced by a copy of %s's (%s)%s",
+	n.Event(api.EventRecovery, req.Node, op.Actor(), "its data is rebuilt from %s (%s)%s",
 		from.Leader, config.FormatBytes(uint64(r.Bytes)), oldDataSuffix(r.Aside))
 	op.IfAborted("%s keeps trying in the background to become a replica of %s: pgha status; %s",
 		req.Node, from.Leader, describeOldData(r.Aside))
@@ -272,7 +272,7 @@ func (p *copyProgress) report(ctx context.Context, primary *pgx.Conn, m cluster.
 	}
 }
 
-// watchCopy reports progress until PostgreSQL has started from the copy.
+// watchCopy reports progress until PostgreSQL has started with the rebuilt data.
 func watchCopy(ctx context.Context, n *node.Node, steps *ops.Run, from *copySource, m cluster.Member, previousStart string) error {
 	steps.Report("%s: copying the data of %s", m.Name, from.Leader)
 	progress, state := newCopyProgress(steps), ""
@@ -281,7 +281,7 @@ func watchCopy(ctx context.Context, n *node.Node, steps *ops.Run, from *copySour
 		switch {
 		case err != nil: // Patroni is still starting
 		case st.PostmasterStart != "" && st.PostmasterStart != previousStart:
-			steps.Report("%s: PostgreSQL has started from the copy", m.Name)
+			steps.Report("%s: PostgreSQL has started with the rebuilt data", m.Name)
 			return nil
 		case st.State != state:
 			state = st.State
@@ -292,12 +292,12 @@ func watchCopy(ctx context.Context, n *node.Node, steps *ops.Run, from *copySour
 		}
 		l, err := n.Leadership(ctx)
 		if err == nil && l.Serving() != "" && l.Serving() != from.Leader {
-			return fmt.Errorf("%s has taken over from %s, from which %s was copying: Patroni restarts the copy automatically, "+
+			return fmt.Errorf("%s has taken over from %s, from which %s was copying: Patroni restarts the rebuild automatically, "+
 				"see pgha status",
 				l.Serving(), from.Leader, m.Name)
 		}
 		if !poll.Sleep(ctx, 300*time.Millisecond) {
-			return fmt.Errorf("wait for the copy on %s: %w", m.Name, context.Cause(ctx))
+			return fmt.Errorf("wait for the rebuild of %s: %w", m.Name, context.Cause(ctx))
 		}
 	}
 }

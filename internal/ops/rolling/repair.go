@@ -80,8 +80,8 @@ func (r repairer) plan(ctx context.Context, n *node.Node, req api.RepairRequest)
 	}
 	for _, name := range repair.Copy {
 		damage := n.World().Data[name].DamageText()
-		p.Steps = append(p.Steps, fmt.Sprintf("The data of %s is %s, and it copies the primary. Damaged: %s.", name, fate, damage))
-		p.Warning = "Until a copy is complete, that node cannot take over."
+		p.Steps = append(p.Steps, fmt.Sprintf("The data of %s is %s, and the node is rebuilt. Damaged: %s.", name, fate, damage))
+		p.Warning = "Until a rebuild is complete, that node cannot take over."
 	}
 	if len(p.Steps) == 1 {
 		p.Steps = append(p.Steps, "No damage is known so far. If indexes or maps are damaged, they are rebuilt.")

@@ -404,7 +404,7 @@ func (t *tracker) advance(l node.Leadership, to string) (done bool, err error) {
 		}
 	case rec.Owner == from && !t.oldGateClosed:
 		t.oldGateClosed = true
-		t.steps.Report("%s has stopped and is fenced", from)
+		t.steps.Report("%s has stopped and blocks its clients", from)
 		t.steps.IfAborted("%s has stopped for %s to take over, and the switchover continues: "+
 			"pgha status shows which node is the primary", from, to)
 	case rec.Owner == from: // no new owner yet

@@ -78,7 +78,7 @@ const (
 	MsgConflictingWAL = "the archive has conflicting WAL (error 045), because these hosts were reverted to snapshots " +
 		"or another server writes to this archive"
 	ConflictRemedy = "to get the archived commits back, see pgha help vm-backups; to keep the present data, run pgha backup on " +
-		"with a new path; on a test copy, run pgha backup off"
+		"with a new path; on a cloned VM, run pgha backup off"
 )
 
 // Exit statuses of pgBackRest that callers check.

@@ -36,7 +36,7 @@ const followStatus = "The right step depends on the other nodes and the backups.
 var clusterChecks = []Check{
 	{
 		ID: checkDaemon, Group: "cluster", Subject: "the daemon on this host",
-		Impact: "Without the daemon a primary is fenced within seconds, and the node cannot vote or be promoted.",
+		Impact: "Without the daemon a primary blocks its clients within seconds, and the node cannot vote or be promoted.",
 		Remedy: "Run the command that the finding shows. PostgreSQL may still be running; starting pgha does not restart it.",
 		cluster: func(o *Observation) verdict {
 			return decideDaemon(o.Down)
@@ -79,8 +79,8 @@ var clusterChecks = []Check{
 		},
 	},
 	{
-		ID: "quorum", Group: "cluster", Subject: "how many more voters can fail", causes: []string{checkLosses, checkMembers},
-		Impact:  "Writes need a quorum of etcd's voters.",
+		ID: "quorum", Group: "cluster", Subject: "how many more nodes can fail", causes: []string{checkLosses, checkMembers},
+		Impact:  "Writes need a majority of the nodes that vote.",
 		Remedy:  followStatus,
 		cluster: decideQuorum,
 	},
@@ -92,7 +92,7 @@ var clusterChecks = []Check{
 	},
 	{
 		ID: "etcd-members", Group: "cluster", Subject: "that etcd's members match the member list", needs: []string{srcPgha},
-		Impact:  "An orphaned etcd member counts as a voter that is permanently down.",
+		Impact:  "An orphaned etcd member counts as a node that votes and is permanently down.",
 		Remedy:  "pgha member list shows both lists; pgha member remove removes an orphaned member.",
 		cluster: decideEtcdMembers,
 	},
@@ -240,13 +240,13 @@ func decideQuorum(o *Observation) verdict {
 	spare := up - (voters/2 + 1)
 	switch {
 	case voters == 0:
-		return verdict{severity: Unknown, message: "etcd's voters are not known here", command: "pgha status"}
+		return verdict{severity: Unknown, message: "the nodes that vote are not known here", command: "pgha status"}
 	case spare < 0 && o.Status.Conditions.Has(api.CodeQuorumLost):
 		return critical(o.Status.Verdict, o.nextStep())
 	case spare < 0:
-		return critical(fmt.Sprintf("%d of %d voters answer: there is no quorum, and clients cannot write", up, voters), o.nextStep())
+		return critical(fmt.Sprintf("%d of %d votes are present: there is no quorum, and clients cannot write", up, voters), o.nextStep())
 	case spare == 0 && voters > 2:
-		return critical(fmt.Sprintf("%d of %d voters answer: the loss of one more stops all writes", up, voters), o.nextStep())
+		return critical(fmt.Sprintf("%d of %d votes are present: the loss of one more stops all writes", up, voters), o.nextStep())
 	}
 	return fromStatus(api.CodeEvenVoters)(o)
 }

@@ -16,7 +16,7 @@ var statusChecks = []Check{
 	applicationCheck, hostEventsCheck,
 	notifyCheck, bypassCheck,
 	{
-		ID: checkNextStart, Group: "PostgreSQL", Subject: "what the next start or copy needs", needs: []string{srcPgha},
+		ID: checkNextStart, Group: "PostgreSQL", Subject: "what the next start or rebuild needs", needs: []string{srcPgha},
 		Impact: "The node runs now, but would stay down after a restart, or cannot be copied to a new replica.",
 		Remedy: "pgha doctor --fix on that node repairs modes and owners. Correct other files as the finding says.",
 		node: func(_ *Observation, f *Facts) verdict {

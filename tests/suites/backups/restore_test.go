@@ -50,7 +50,7 @@ func TestRestoreToSideInstance(t *testing.T) {
 		r.MustFail(t, replica, []string{"psql", "--beside", "-d", testbed.AppDatabase, "-c", "DELETE FROM orders"}, "read-only")
 		r.CheckData(t, safety.WrongRestoredData, primary, "SELECT count(*) FROM orders", "1000", "--beside")
 		r.MustFail(t, "n1", []string{"restore", "--to", "latest", "--beside"},
-			replica+" already has a restored copy as of", "pgha restore drop")
+			replica+" already has a temporary instance as of", "pgha restore drop")
 		clustertest.Decode(t, r.MustRun(t, "n1", "restore", "--to", target, "--beside", "--json"), &b) // already running
 
 		dump := filepath.Join(t.TempDir(), "orders.sql") // the lab's hosts share it
@@ -63,7 +63,7 @@ func TestRestoreToSideInstance(t *testing.T) {
 		r.MustRun(t, "n1", "restore", "drop")
 		r.MustRun(t, "n2", "restore", "drop") // idempotent
 		r.checkNoSideInstance(t, replica)
-		r.MustFail(t, replica, []string{"psql", "--beside"}, "there is no restored copy")
+		r.MustFail(t, replica, []string{"psql", "--beside"}, "there is no temporary instance")
 		r.RequireNoClientErrors(t, w)
 	})
 	r.Step(t, "a daemon dies with it", func(t *testing.T, w *testbed.Writer) {

@@ -39,7 +39,7 @@ func TestRestoreTable(t *testing.T) {
 		}
 		r.runLastLine(t, primary, restored, "-Xq")
 		r.Fixture.Check(t, safety.WrongRestoredData, primary)
-		r.MustFail(t, replica, []string{"psql", "--beside"}, "there is no restored copy")
+		r.MustFail(t, replica, []string{"psql", "--beside"}, "there is no temporary instance")
 		r.RequireNoClientErrors(t, w)
 	})
 	r.Scenario(t, "a truncated table from the user's copy", func(t *testing.T) {

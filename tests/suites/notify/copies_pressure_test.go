@@ -46,7 +46,7 @@ func TestCopiesUnderPressure(t *testing.T) {
 	r.MustRun(t, "n1", preview...)
 	r.awaitClaim(t, "n2", true)
 	r.fillDisk(t, "n2", 93)
-	r.awaitMessage(t, "webhook", "EMERGENCY", "the restored copy as of point:before on n2 was given up")
+	r.awaitMessage(t, "webhook", "EMERGENCY", "the temporary instance as of point:before on n2 was given up")
 	r.awaitClaim(t, "n2", false)
 	requireBackups()
 

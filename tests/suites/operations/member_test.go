@@ -32,7 +32,7 @@ func TestMember(t *testing.T) {
 
 func (r *testRig) testRejectedMemberChanges(t *testing.T, w *testbed.Writer) {
 	formerCount := len(r.members(t, "n1").Former)
-	const evenVotersMsg = "2 voters would remain"
+	const evenVotersMsg = "2 votes would remain"
 	r.MustFail(t, "n1", []string{"member", "remove", "--yes", "n9"}, `there is no node "n9"`, "n1, n2, witness")
 	r.MustFail(t, "n1", []string{"member", "remove", "--yes", "n1"}, "n1 is this node", "pgha leave")
 	r.MustFail(t, "n1", []string{"member", "remove", "--yes", "witness"}, evenVotersMsg, "pgha member replace", "--allow-even")
@@ -209,7 +209,7 @@ func (r *testRig) awaitSlotDropped(t *testing.T, name string) {
 func (r *testRig) testRemovePrimary(t *testing.T, w *testbed.Writer) {
 	primary := r.AwaitHealthy(t).Leader
 	next := clustertest.OtherDataNode(primary)
-	r.MustFail(t, next, []string{"member", "remove", "--yes", primary}, "2 voters would remain")
+	r.MustFail(t, next, []string{"member", "remove", "--yes", primary}, "2 votes would remain")
 	r.MustRun(t, next, "member", "remove", "--yes", "--allow-even", primary)
 	r.AwaitStatus(t, next, "the removed primary to be gone, and "+next+" to lead",
 		func(s api.Status) bool { return len(s.Members) == 2 && s.Leader == next })

@@ -111,7 +111,7 @@ func (m *mistakes) testAccess(t *testing.T) {
 	m.shell(t, m.replica, "chmod -Rf 777 /var/lib/pgha || true") // files come and go
 	m.awaitRemedy(t, m.replica, api.CodeStartBlocked, "pgha doctor --fix")
 	m.MustFail(t, m.primary, []string{"restart", m.replica}, "postgres.pem", "pgha doctor --fix")
-	m.MustFail(t, m.primary, []string{"reinit", "--yes", m.replica}, "would not start a new copy")
+	m.MustFail(t, m.primary, []string{"reinit", "--yes", m.replica}, "would not start after a rebuild")
 	m.ExitCode(t, m.replica, "doctor", "--fix", "--yes")
 	m.MustRun(t, m.primary, "restart", m.replica)
 

@@ -59,7 +59,7 @@ func (r *testRig) testUnfitPatroni(t *testing.T, w *testbed.Writer) {
 	r.MustFail(t, "n1", upgrade, refusal...)
 	r.MustFail(t, "n1", []string{"upgrade", "postgres", "--yes", "--to", "18"}, refusal...)
 	r.MustFail(t, "n1", []string{"restart", "--yes", "--pending", replica}, refusal...)
-	r.MustFail(t, "n1", []string{"reinit", "--yes", replica}, "would not start a new copy", "previous version")
+	r.MustFail(t, "n1", []string{"reinit", "--yes", replica}, "would not start after a rebuild", "previous version")
 	if after := r.childPIDs(t, "patroni"); !maps.Equal(before, after) {
 		t.Errorf("Patroni's processes were %v, and are %v after the refusals", before, after)
 	}

@@ -147,7 +147,7 @@ func (r *vmRig) testDetachedCopy(t *testing.T) {
 	r.Query(t, "n1", "ALTER SUBSCRIPTION feed SET (slot_name = NONE); DROP SUBSCRIPTION feed")
 	r.MustRun(t, "n1", "notify", "remove", "--yes", "operators")
 	r.MustFail(t, "copy", recoverQuorum("--allow-data-loss"), "still writing", "--detach", "--take-over")
-	r.recoverWithPlan(t, "copy", "detached copy", "--detach")
+	r.recoverWithPlan(t, "copy", "detached cluster", "--detach")
 	clustertest.Must(t, r.Lab.Rejoin("copy"))
 	r.CheckData(t, safety.WrongRestoredData, "copy", "SELECT ("+marksSQL+"), current_setting('archive_command'), "+
 		"(SELECT subslotname IS NULL FROM pg_subscription)", "first|/bin/true|t")

@@ -65,7 +65,7 @@ func (del *Deleter) planRoom(backups []pgbackrest.Backup, need int64, choose fun
 			NoSpaceError(need, free), d.keptFor.describeUse())
 	case d.keptFor != nil:
 		return d, cluster.Errorf(cluster.CodeConflict,
-			"%s. Older backups are kept because of %s: wait for its end, or delete a restored copy with pgha restore drop",
+			"%s. Older backups are kept because of %s: wait for its end, or delete a temporary instance with pgha restore drop",
 			NoSpaceError(need, free), d.keptFor.Claim)
 	}
 	return d, NoSpaceError(need, free)

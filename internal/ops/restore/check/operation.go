@@ -71,8 +71,8 @@ func planCheck(ctx context.Context, n *node.Node, _ node.None) (api.Plan, error)
 	}
 	p.Steps = []string{
 		"The backup is restored into a separate directory and started as a temporary instance.",
-		"The copy must contain the newest heartbeat, and every table and index is read.",
-		"The copy is then deleted. The result and duration are recorded.",
+		"The instance must contain the newest heartbeat, and every table and index is read.",
+		"The instance is then deleted. The result and duration are recorded.",
 	}
 	return p, nil
 }
@@ -87,7 +87,7 @@ func runCheck(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) (api
 		return api.RestoreCheck{}, err
 	}
 	archivewal.OrWarn(ctx, n, c.Leader, run)
-	run.IfAborted("%s deletes its copy, and the result of the previous check is kept", name)
+	run.IfAborted("%s deletes its temporary instance, and the result of the previous check is kept", name)
 	run.Report("%s: restoring the newest state", name)
 	req := Request{Routine: node.IsRoutineOn(ctx, m)}
 	out, err := worker.WithNodeProgress(ctx, n, run, m, func() (api.RestoreCheck, error) { return Task.RunOn(ctx, n, m, req) })

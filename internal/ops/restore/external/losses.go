@@ -124,17 +124,19 @@ func (inv Inventory) UndoLosses(nodeName, exportDir string) (l Losses) {
 
 // BesideLosses returns the state that a side instance lacks.
 func (inv Inventory) BesideLosses() (l Losses) {
-	l.addRule(inv, unloggedRule+" in the copy", inv.Unlogged)
+	l.addRule(inv, unloggedRule+" in the temporary instance", inv.Unlogged)
 	l.addRule(inv, "Logical slots are not copied", inv.Slots)
 	l.addRule(inv, "Subscriptions do not run", inv.Subscriptions)
-	l.Lines = append(l.Lines, "The copy's users and passwords are those of the restored time.")
+	l.Lines = append(l.Lines, "The temporary instance's users and passwords are those of the restored time.")
 	return l
 }
 
 // FreshHostLosses returns the plan lines for the state that a restore on a fresh host does not bring back.
 func FreshHostLosses(staging bool, slots []string) []string {
 	if staging {
-		return []string{unloggedRule + ".", "The copy has no logical slots, and its user mappings lose their credentials.", usersRule}
+		return []string{
+			unloggedRule + ".", "The staging cluster has no logical slots, and its user mappings lose their credentials.", usersRule,
+		}
 	}
 	return []string{unloggedRule + ".", Inventory{}.sentence(slotsRule, slots), subscriptionsRule + ".", usersRule}
 }

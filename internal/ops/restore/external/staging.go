@@ -31,7 +31,7 @@ UPDATE pg_foreign_server SET srvoptions = ARRAY['host=/nonexistent'] || ARRAY(
 
 // stagingReports are the findings that the operator of a staging copy needs. Each query runs in every database.
 var stagingReports = []struct{ text, sql string }{
-	{"these foreign servers are disconnected in the copy; their addresses and credentials were deleted", serverNamesSQL + libpqServer},
+	{"these foreign servers are disconnected in this cluster; their addresses and credentials were deleted", serverNamesSQL + libpqServer},
 	{
 		"warning: these foreign servers can still reach production; only the options of their user mappings were deleted",
 		serverNamesSQL + "NOT " + libpqServer,
@@ -71,7 +71,7 @@ func isolateStaging(ctx context.Context, connect pgsession.Connector) (notes []s
 			return err
 		})
 		if err != nil {
-			return nil, fmt.Errorf("disconnect the staging copy from production: %w", err)
+			return nil, fmt.Errorf("disconnect the staging cluster from production: %w", err)
 		}
 	}
 	for i, names := range found {

@@ -24,7 +24,7 @@ func (h FreshHost) WaitArchiveIdle(ctx context.Context, src Source, report func(
 	switch {
 	case errors.Is(err, pgbackrest.ErrOtherWriter):
 		return cluster.Errorf(cluster.CodeConflict, "%s. Check pgha status on that node, or power its host off and repeat. "+
-			"For a detached copy, add --as NAME", err)
+			"For a staging cluster, add --as NAME", err)
 	case err != nil:
 		return ResumableError{message.AsRefusal(err)} // an existing copy is still valid
 	}

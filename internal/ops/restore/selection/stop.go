@@ -53,7 +53,7 @@ func (p Plan) refuseClock(offers []offer) error {
 	}
 	return cluster.Errorf(cluster.CodeConflict,
 		"a clock was wrong or was stepped, so %s does not identify one state. Repeat the command with one of these positions:%s\n"+
-			"Check the data on a copy first", p.To, text.String())
+			"Check the data in a temporary instance first", p.To, text.String())
 }
 
 // LaterBackupError means that a backup ends after the target, although it is dated before it.

@@ -85,7 +85,7 @@ func ChooseHost(ctx context.Context, n *node.Node, req api.BesideRequest) (Host,
 // DescribeSource is the step of a plan that provides the restored copy.
 func (h Host) DescribeSource() string {
 	if h.existing != nil {
-		return fmt.Sprintf("The restored copy on %s is read and kept.", h.name)
+		return fmt.Sprintf("The temporary instance on %s is read and kept.", h.name)
 	}
-	return fmt.Sprintf("%s restores a temporary copy of all databases (%s).", h.name, message.Bytes(h.Statuses[h.name].Value.Size))
+	return fmt.Sprintf("%s restores all databases into a temporary instance (%s).", h.name, message.Bytes(h.Statuses[h.name].Value.Size))
 }

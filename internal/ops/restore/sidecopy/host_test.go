@@ -37,9 +37,9 @@ func TestDecideHost(t *testing.T) {
 		{name: "it is there, on what is the primary by now", to: at, leader: "n2",
 			n1: healthy, n2: withSide(at), want: "n2", existing: true},
 		{name: "another one is there", to: at, leader: "n2", n1: healthy, n2: withSide(target.Target{Point: "p"}),
-			err: "n2 already has a restored copy as of point:p"},
+			err: "n2 already has a temporary instance as of point:p"},
 		{name: "what was the newest state", leader: "n1", n1: healthy, n2: withSide(target.Target{}),
-			err: "n2 already has a restored copy as of latest"},
+			err: "n2 already has a temporary instance as of latest"},
 	} {
 		name, existing, err := decideHost(Survey{To: tc.to, Leader: tc.leader, DataNodes: []string{"n1", "n2"},
 			Statuses: map[string]node.Result[Status]{"n1": tc.n1, "n2": tc.n2}})

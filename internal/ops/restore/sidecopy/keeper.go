@@ -76,7 +76,7 @@ func (k *Keeper) At(to string) (*Instance, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.side == nil || k.side.Info.To != to {
-		return nil, cluster.Errorf(cluster.CodeConflict, "the restored copy of %s was removed meanwhile: see pgha events, and repeat the command", to)
+		return nil, cluster.Errorf(cluster.CodeConflict, "the temporary instance as of %s was removed meanwhile: see pgha events, and repeat the command", to)
 	}
 	return k.side, nil
 }
@@ -108,7 +108,7 @@ func (k *Keeper) planScratch(ctx context.Context, t target.Target) (selection.Pl
 
 // startSide serves [StartTask].
 func (k *Keeper) startSide(ctx context.Context, t target.Target) (_ api.Beside, err error) {
-	ctx, release, err := k.jobs.Begin(ctx, "the restore of a copy as of "+t.String())
+	ctx, release, err := k.jobs.Begin(ctx, "the restore of a temporary instance as of "+t.String())
 	if err != nil {
 		return api.Beside{}, err
 	}
@@ -141,7 +141,7 @@ func (k *Keeper) startSide(ctx context.Context, t target.Target) (_ api.Beside, 
 	return info, nil
 }
 
-func sideName(to string) string { return "the restored copy as of " + to }
+func sideName(to string) string { return "the temporary instance as of " + to }
 
 // holdSide deletes the side instance if its claim is given up. Until then the claim keeps the backup, because the operator may next
 // restore the cluster to the same target. The deletion does not wait for [worker.Jobs], where another job may run for hours.
@@ -183,7 +183,7 @@ func (k *Keeper) dropSide(ctx context.Context, _ node.None) (Status, error) {
 	if existing == nil {
 		return Status{}, nil
 	}
-	ctx, release, err := k.jobs.Begin(context.WithoutCancel(ctx), "the deletion of the restored copy as of "+existing.To)
+	ctx, release, err := k.jobs.Begin(context.WithoutCancel(ctx), "the deletion of the temporary instance as of "+existing.To)
 	if err != nil {
 		return Status{}, err
 	}
@@ -199,7 +199,7 @@ func (k *Keeper) dropSide(ctx context.Context, _ node.None) (Status, error) {
 
 func errSideExists(b api.Beside) error {
 	return cluster.Errorf(cluster.CodeConflict,
-		"%s already has a restored copy as of %s: query it with pgha psql --beside, or delete it with pgha restore drop", b.Node, b.To)
+		"%s already has a temporary instance as of %s: query it with pgha psql --beside, or delete it with pgha restore drop", b.Node, b.To)
 }
 
 // Endpoints returns the routes that list the side instances and lead psql to one.

@@ -29,7 +29,7 @@ func planBeside(ctx context.Context, n *node.Node, req api.BesideRequest) (api.P
 	if err != nil {
 		return api.Plan{}, err
 	}
-	p := api.Plan{Title: fmt.Sprintf("Restore a temporary copy as of %s on %s", c.To, c.name)}
+	p := api.Plan{Title: fmt.Sprintf("Restore a temporary instance as of %s on %s", c.To, c.name)}
 	if c.existing != nil {
 		return p, nil
 	}
@@ -37,12 +37,12 @@ func planBeside(ctx context.Context, n *node.Node, req api.BesideRequest) (api.P
 	p.Steps = []string{
 		fmt.Sprintf("The backup from %s is copied (%s; %s free).", message.Time(l.BackupEnd), message.Bytes(l.Size), message.Bytes(l.Free)),
 		"WAL is replayed up to the target.",
-		fmt.Sprintf("You can query the copy on %s with pgha psql --beside, until pgha restore drop deletes it.", c.name),
+		fmt.Sprintf("You can query the instance on %s with pgha psql --beside, until pgha restore drop deletes it.", c.name),
 	}
 	losses := external.PrimaryInventory(ctx, n, c.Leader).BesideLosses()
 	p.Steps, p.Details = append(p.Steps, losses.Lines...), losses.Absent
 	if c.name == c.Leader {
-		p.Warning = c.name + " is the primary: the copy adds I/O load to its disk"
+		p.Warning = c.name + " is the primary: the temporary instance adds I/O load to its disk"
 	}
 	return p, nil
 }
@@ -53,7 +53,7 @@ func runBeside(ctx context.Context, n *node.Node, run *ops.Run, req api.BesideRe
 		return api.Beside{}, err
 	}
 	if c.existing != nil {
-		run.Report("%s has a restored copy as of %s, running since %s", c.name, c.existing.To, message.Time(c.existing.Since))
+		run.Report("%s has a temporary instance as of %s, running since %s", c.name, c.existing.To, message.Time(c.existing.Since))
 		message.ReportWarning(run.Report, c.existing.Warning)
 		return *c.existing, nil
 	}
@@ -71,12 +71,12 @@ func runBeside(ctx context.Context, n *node.Node, run *ops.Run, req api.BesideRe
 	}
 	run.IfAborted("")
 	if b.Newest.IsZero() {
-		run.Report("%s: the restored copy as of %s is ready", c.name, b.To)
+		run.Report("%s: the temporary instance as of %s is ready", c.name, b.To)
 	} else {
-		run.Report("%s: the restored copy as of %s is ready; last commit at %s", c.name, b.To, message.Time(b.Newest))
+		run.Report("%s: the temporary instance as of %s is ready; last commit at %s", c.name, b.To, message.Time(b.Newest))
 	}
 	message.ReportWarning(run.Report, b.Warning)
-	n.Event(api.EventOperation, c.name, run.Actor(), "a temporary copy as of %s was restored", b.To)
+	n.Event(api.EventOperation, c.name, run.Actor(), "a temporary instance as of %s was restored", b.To)
 	return b, nil
 }
 
@@ -107,10 +107,10 @@ func removeTemporaryCopy(ctx context.Context, n *node.Node, run *ops.Run, m clus
 		return err
 	})
 	if err != nil {
-		run.Report("%s: the temporary copy was not removed (%v): run pgha restore drop", m.Name, err)
+		run.Report("%s: the temporary instance was not removed (%v): run pgha restore drop", m.Name, err)
 		return
 	}
-	run.Detail("%s: the temporary copy is removed", m.Name)
+	run.Detail("%s: the temporary instance is removed", m.Name)
 }
 
 // listSideInstances returns the side instances of all data nodes. The error names busy and unreachable nodes.
@@ -119,7 +119,7 @@ func listSideInstances(ctx context.Context, n *node.Node) (out []api.Beside, lis
 	for _, name := range n.DataNodes() {
 		a := statuses[name]
 		if a.Err != nil && !n.World().IsPassive(name) { // no instance is started on a remote node
-			listErr = errors.Join(listErr, fmt.Errorf("cannot list the restored copies on %s: %w", name, a.Err))
+			listErr = errors.Join(listErr, fmt.Errorf("cannot list the temporary instances on %s: %w", name, a.Err))
 		}
 		if a.Value.Busy != "" {
 			listErr = errors.Join(listErr,
@@ -135,10 +135,10 @@ func listSideInstances(ctx context.Context, n *node.Node) (out []api.Beside, lis
 
 func planDrop(ctx context.Context, n *node.Node, _ node.None) (api.Plan, error) {
 	all, listErr := listSideInstances(ctx, n)
-	p := api.Plan{Title: "Delete the restored copy"}
+	p := api.Plan{Title: "Delete the temporary instance"}
 	for _, b := range all {
 		p.Steps = append(p.Steps,
-			fmt.Sprintf("The copy as of %s on %s is stopped, its sessions are closed, and its data is deleted (%s).",
+			fmt.Sprintf("The instance as of %s on %s is stopped, its sessions are closed, and its data is deleted (%s).",
 				b.To, b.Node, message.Bytes(b.Size)))
 	}
 	if len(all) == 0 && listErr != nil {
@@ -154,15 +154,15 @@ func runDrop(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) ([]ap
 		if err != nil {
 			return nil, err
 		}
-		run.IfAborted("%s may still have the restored copy as of %s: repeat pgha restore drop", b.Node, b.To)
+		run.IfAborted("%s may still have the temporary instance as of %s: repeat pgha restore drop", b.Node, b.To)
 		if _, err := DropTask.RunOn(ctx, n, m, node.None{}); err != nil {
 			return nil, message.NodeError(b.Node, err)
 		}
-		run.Report("%s: the restored copy as of %s was deleted", b.Node, b.To)
+		run.Report("%s: the temporary instance as of %s was deleted", b.Node, b.To)
 	}
 	run.IfAborted("")
 	if len(all) == 0 && listErr == nil {
-		run.Report("there is no restored copy")
+		run.Report("there is no temporary instance")
 	}
 	return all, listErr
 }

@@ -34,7 +34,7 @@ func socketIn(dir string) string { return filepath.Join(dir, fmt.Sprintf(".s.PGS
 func (k *Keeper) serveSession(w http.ResponseWriter, req *http.Request) {
 	b := k.sideInfo()
 	if b == nil || req.Header.Get("Upgrade") != sessionProtocol {
-		api.Reply(w, nil, cluster.Errorf(cluster.CodeBadRequest, "this request needs a restored copy and pgha psql --beside"))
+		api.Reply(w, nil, cluster.Errorf(cluster.CodeBadRequest, "this request needs a temporary instance and pgha psql --beside"))
 		return
 	}
 	server, err := new(net.Dialer).DialContext(req.Context(), "unix", socketIn(b.SocketDir))
@@ -118,7 +118,7 @@ func (r *relay) serve(client net.Conn) {
 		_, _ = backend.ReceiveStartupMessage() // psql reads an error only after it has sent this
 		backend.Send(&pgproto3.ErrorResponse{
 			Severity: "FATAL", Code: "08006",
-			Message: fmt.Sprintf("cannot reach the restored copy (%v): run this command on %s", err, name),
+			Message: fmt.Sprintf("cannot reach the temporary instance (%v): run this command on %s", err, name),
 		})
 		_ = backend.Flush() // the client may be gone
 	}
