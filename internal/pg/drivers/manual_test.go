@@ -57,7 +57,7 @@ func manualTable(t *testing.T) string {
 }
 
 func TestManualHasTableOfClients(t *testing.T) {
-	const path = "../../../docs/connect.md"
+	const path = "../../../docs/guides/drivers.md"
 	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -69,6 +69,6 @@ func TestManualHasTableOfClients(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if got != want {
-		t.Errorf("the table in docs/connect.md is outdated: run go test ./internal/pg/drivers -update. Want:\n%s", want)
+		t.Errorf("the table in docs/guides/drivers.md is outdated: run go test ./internal/pg/drivers -update. Want:\n%s", want)
 	}
 }

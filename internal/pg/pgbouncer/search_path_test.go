@@ -30,7 +30,7 @@ func showSearchPath(t *testing.T, c *pgx.Conn) (path string) {
 func checkDocumentedError(t *testing.T, err error, quoted string) {
 	t.Helper()
 	checkErrorContains(t, err, quoted)
-	for _, page := range []string{"pooler.md", "connect.md"} {
+	for _, page := range []string{"guides/pooler.md", "incidents/cannot-connect.md"} {
 		if text, err := os.ReadFile("../../../docs/" + page); err != nil || !strings.Contains(string(text), quoted) {
 			t.Errorf("%s does not quote %q: %v", page, quoted, err)
 		}
