@@ -42,7 +42,7 @@ func newVersionedRig(t *testing.T, hosts ...string) versionedRig {
 // documentedPolicy returns the rights that the manual gives to a node.
 func documentedPolicy(t *testing.T) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/runbooks/deleted-backups.md")
+	page, err := os.ReadFile("../../../docs/guides/backups.md")
 	clustertest.Must(t, err)
 	_, rest, _ := strings.Cut(string(page), "```json")
 	policy, _, _ := strings.Cut(rest, "```")
