@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	toolsPage   = "logical-replication"
+	toolsPage   = "barman"
 	restartPage = "after-restore"
 )
 

@@ -139,7 +139,7 @@ type manualPage struct {
 
 func readManual(t *testing.T, c *clustertest.Cluster) *manualPage {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/logical-replication.md")
+	page, err := os.ReadFile("../../../docs/guides/logical-replication.md")
 	if err != nil {
 		t.Fatal(err)
 	}
