@@ -12,7 +12,7 @@ import (
 	"pgha/internal/base/host"
 )
 
-const reportPage = "../../../docs/FAULTS.md"
+const reportPage = "../../../docs/design/FAULTS.md"
 
 // report collects the results for reportPage, by the name of the fault.
 type report map[string]reportRow
@@ -33,7 +33,7 @@ func (r report) add(f fault, res trialResult, failed bool) {
 const reportHeader = `# Faults
 
 This page lists every fault that the tests inject, with its guarantee and its latest series of runs. ` + "`make soak`" + ` generates it. The
-[benchmarks](BENCHMARKS.md) measure the downtime, and the [failure scenarios](failures.md) describe the effect on clients.
+[benchmarks](BENCHMARKS.md) measure the downtime, and the [failure scenarios](../reference/failures.md) describe the effect on clients.
 
 The cluster has two data nodes and a witness on one machine, with synchronous replication and the bypass. Clients write through port 5432 of
 both data nodes, and directly to both servers. **Every fault has these guarantees:**
@@ -46,8 +46,9 @@ both data nodes, and directly to both servers. **Every fault has these guarantee
 The column "guarantee" adds whether the primary must change (*failover*), must stay (*no failover*), or may do *either*.
 A host that loses power also loses its unsynced writes. A single run shows that pgha can handle a fault, but says little about rare races.
 
-The faults named "site-" add a remote node in a [second site](second-site.md), with a round trip of 80 ms. An interrupted move is repeated,
-and each run includes the move back. A forced move may lose the writes after the time that it announces, so its registers are not checked.
+The faults named "site-" add a remote node in a [second site](../guides/second-site.md), with a round trip of 80 ms. An interrupted move is
+repeated, and each run includes the move back. A forced move may lose the writes after the time that it announces, so its registers are not
+checked.
 
 | fault | description | guarantee | system | runs | failed | failovers |
 |---|---|---|---|--:|--:|--:|

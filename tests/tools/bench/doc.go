@@ -1,6 +1,7 @@
 // Command bench measures the effect of faults on clients, for pgha and for the distribution's stock Patroni, etcd and HAProxy,
 // configured as their documentation describes and with their shortest timers. Each cluster has its own lab with identical hosts and
-// clients. Each run becomes a JSON line in results, from which docs/BENCHMARKS.md is generated. That page lists the groups of rows.
+// clients. Each run becomes a JSON line in results, from which docs/design/BENCHMARKS.md is generated. That page lists the groups
+// of rows.
 //
 // Invariants:
 //

@@ -25,8 +25,8 @@ const (
 	costsFile   = "costs.jsonl"
 	stressFile  = "stress.jsonl"
 	clientsFile = "clients.jsonl"
-	pageFile    = "docs/BENCHMARKS.md"
-	plotFile    = "docs/benchmarks/outages.svg"
+	pageFile    = "docs/design/BENCHMARKS.md"
+	plotFile    = "docs/design/benchmarks/outages.svg"
 )
 
 // defaultRuns applies unless RUNS is set. Results of fewer than minRuns are not saved, except those of largeRows.
