@@ -1,7 +1,7 @@
 // Command scan measures the effect of pgha harden on a real Debian host. It boots a virtual machine, makes it a pgha node, and
 // runs two independent scanners: OpenSCAP with the SCAP Security Guide's CIS level 1 server profile, and Lynis. It scans after
 // pgha init, with the server profile and with the strict profile, each after a reboot. Results go to results/SUITE.json and from
-// there to docs/HARDENING.md.
+// there to docs/reference/HARDENING.md.
 //
 // Invariants:
 //

@@ -22,7 +22,7 @@ import (
 // Output paths, relative to the module root.
 const (
 	resultsDir = "tests/tools/scan/results"
-	pageFile   = "docs/HARDENING.md"
+	pageFile   = "docs/reference/HARDENING.md"
 )
 
 // binEnv names the environment variable that holds the program's path.

@@ -43,9 +43,6 @@ func fillPage(page []byte, results []Result) ([]byte, error) {
 		return nil, fmt.Errorf("the page lacks the line %q or %q", strings.TrimSpace(pageBegin), strings.TrimSpace(pageEnd))
 	}
 	var measured strings.Builder
-	if len(results) == 0 {
-		measured.WriteString("\nNothing has been measured yet: there are no results in `" + resultsDir + "`.\n")
-	}
 	for _, r := range results {
 		r.render(&measured)
 	}
