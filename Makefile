@@ -240,7 +240,7 @@ broken-hosts: deps build ## break each file, package, unit, port and role of boo
 	PGHA_CASES='$(value CASES)' PGHA_SHARD=$(SHARD) PGHA_RESULTS=$(abspath $(RESULTS)) \
 		$(GO_TEST) -tags $(ALL_TAGS) -timeout 48h -v -run TestBrokenHosts ./tests/suites/systemd
 
-soak: deps build lifetime ## run make lifetime, inject every fault 20 times (ROUNDS) and write docs/FAULTS.md
+soak: deps build lifetime ## run make lifetime, inject every fault 20 times (ROUNDS) and write docs/design/FAULTS.md
 	PGHA_SCHEDULES=$(SCHEDULES) PGHA_FIRST=$$(date +%s)00000 $(GO) test -tags full -timeout 48h -v -run Simulation ./internal/gate
 	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -tags full -race -timeout 48h $(ROOT_EXEC) -v -run TestFaults ./tests/suites/faults
 	PGHA_BIN=$(abspath $(BIN)) PGHA_TIMES=$(ROUNDS) $(GO) test -tags full -timeout 12h $(ROOT_EXEC) -v -run TestInstant ./tests/suites/faults
@@ -250,7 +250,7 @@ soak: deps build lifetime ## run make lifetime, inject every fault 20 times (ROU
 # Debian releases to scan. Scans are slow because the CPU is emulated.
 SUITES ?= bookworm trixie
 
-scan: deps build ## run a cluster on hardened hosts; scan with OpenSCAP and Lynis before and after; write docs/HARDENING.md
+scan: deps build ## run a cluster on hardened hosts; scan with OpenSCAP and Lynis before and after; write docs/reference/HARDENING.md
 	$(GO_TEST) -tags $(ALL_TAGS) -v -run HardenedHosts ./tests/suites/systemd
 	@$(SUDO) bin/install-packages $(VM_PACKAGES) openssh-client
 	$(GO) build -buildvcs=false -o bin/scan ./tests/tools/scan
@@ -260,13 +260,13 @@ scan: deps build ## run a cluster on hardened hosts; scan with OpenSCAP and Lyni
 
 # Additional packages for the benchmark baseline.
 BENCH_PACKAGES = etcd-server postgresql-contrib
-# The rows to measure and the runs per row: see docs/BENCHMARKS.md.
+# The rows to measure and the runs per row: see docs/design/BENCHMARKS.md.
 ROWS ?=
 RUNS ?= $(if $(filter cloud% growth%,$(ROWS)),1,5)
 # BUILD=no measures the existing binary. Each result changes the manual in it, so a new build would be another one.
 BUILD = yes
 
-bench: deps $(if $(filter no,$(BUILD)),,build) ## measure outages and costs of pgha and of Debian's packages (ROWS, RUNS); write docs/BENCHMARKS.md
+bench: deps $(if $(filter no,$(BUILD)),,build) ## measure outages and costs of pgha and of Debian's packages (ROWS, RUNS); write docs/design/BENCHMARKS.md
 ifeq ($(ROWS),major)
 # This row uses its own hosts and only prints its result.
 	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Pause -benchtime $(RUNS)x ./tests/suites/major

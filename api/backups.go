@@ -197,7 +197,7 @@ func (b *Backups) OffText() string {
 	case b.Problem != "":
 		return "none yet: " + b.Problem + ". Backups then start automatically, or immediately with pgha backup on"
 	}
-	return "none yet: backups to local disks start automatically when two data nodes are up"
+	return "none yet: backups to local disks start automatically, soon after two data nodes are up"
 }
 
 // CheckText summarizes the last restore check in one line.

@@ -11,7 +11,7 @@ type CodeInfo struct {
 	Code          Code
 	Severity      Severity // the default
 	OtherSeverity Severity // set if the code has a second threshold
-	Meaning       string   // in Markdown, as in docs/conditions.md
+	Meaning       string   // in Markdown, as in docs/reference/conditions.md
 	Label, Title  string   // set if they differ from the defaults of [Code.Label] and [Code.Title]
 	Class         Class
 	Check         string // doctor's check for this code; without one, the check "problems" or "status" shows it

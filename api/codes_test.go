@@ -76,7 +76,7 @@ func TestManualListsEveryCode(t *testing.T) {
 		}
 		tables = append(tables, table.String())
 	}
-	checkDerived(t, "../docs/conditions.md", `(?m)(^\| \x60\w+\x60 \| [a-z, ]+ \| .+ \|\n)+`, tables...)
+	checkDerived(t, "../docs/reference/conditions.md", `(?m)(^\| \x60\w+\x60 \| [a-z, ]+ \| .+ \|\n)+`, tables...)
 }
 
 const rulesPath = "../assets/prometheus/rules.yml"

@@ -74,7 +74,7 @@ func ClosedGate(primary string, g *GateReport) Conditions {
 		return nil
 	}
 	message := "the fencing gate of the primary " + primary + " is closed" + Paren(g.Why)
-	return Conditions{CodeGateShut.New(message, "wait; if it stays closed: pgha help status").On(primary)}
+	return Conditions{CodeGateShut.New(message, "wait; if it stays closed: pgha help no-primary").On(primary)}
 }
 
 // ChecksumFailures returns a condition if PostgreSQL has read damaged pages.

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// maxExposures are the highest allowed systemd-analyze scores (0 to 10), as shown in docs/sandbox.md. Justify any loosening of
+// maxExposures are the highest allowed systemd-analyze scores (0 to 10), as shown in docs/reference/sandbox.md. Justify any loosening of
 // the unit there.
 var maxExposures = map[string]struct {
 	unit Unit

@@ -322,32 +322,30 @@ func printBackupList(w io.Writer, list []api.Backup) error {
 		fmt.Fprintln(w, "There is no backup yet: pgha backup now")
 		return nil
 	}
-	t := newTable(w)
+	t := newTable(w, "NEEDS", "TIMELINE", "BACKUP", "TOOK")
 	nodeColumn := ""
 	if list[0].Node != "" {
 		nodeColumn = "ON\t"
 	}
-	fmt.Fprintln(t, nodeColumn+"BACKUP\tKIND\tENDED\tTOOK\tDATABASE\tSTORED\tTIMELINE\tNEEDS")
+	fmt.Fprintln(t, nodeColumn+"BACKUP\tKIND\tENDED\tTOOK\tDATABASE\tSTORED\tTIMELINE\tNEEDS\t")
 	for _, b := range list {
-		needs := "-"
-		if len(b.Needs) > 0 {
-			needs = strings.Join(b.Needs, " ")
-		}
+		var notes []string
 		if b.Damaged {
-			needs += "  (the database had damaged pages)"
+			notes = append(notes, "(the database had damaged pages)")
 		}
 		if b.Suspect != "" {
-			needs += "  (SUSPECT: " + b.Suspect + ")"
+			notes = append(notes, "(SUSPECT: "+b.Suspect+")")
 		}
 		if b.DamagedWAL != "" {
-			needs += "  (the WAL file " + b.DamagedWAL + " is damaged in this repository)"
+			notes = append(notes, "(the WAL file "+b.DamagedWAL+" is damaged in this repository)")
 		}
 		if nodeColumn != "" {
 			fmt.Fprint(t, b.Node+"\t")
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n",
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\t%s\n",
 			b.Label, b.Kind(), api.TargetTime(b.RestorableFrom()), b.Ended.Sub(b.Started).Round(time.Second),
-			config.FormatBytes(uint64(b.Size)), config.FormatBytes(uint64(b.Stored)), b.Timeline, needs)
+			config.FormatBytes(uint64(b.Size)), config.FormatBytes(uint64(b.Stored)), b.Timeline,
+			cmp.Or(strings.Join(b.Needs, " "), "-"), strings.Join(notes, "  "))
 	}
 	return t.Flush()
 }
@@ -373,7 +371,7 @@ func backupKeyCommand() *cli.Command {
 				"If all hosts are lost, run on a new host: pgha init --restore-file FILE")
 			if k.Store == "" {
 				say(os.Stderr, "The backups are only on the data nodes' disks, so that command also needs --store file://DIR, "+
-					"with a copy of one node's\n/var/lib/pgha/backup/repo. For an off-site repository: pgha backup on STORE")
+					"with a copy of one node's /var/lib/pgha/backup/repo. For an off-site repository: pgha backup on STORE")
 			}
 			if k.Problem != "" {
 				say(os.Stderr, "Warning: a restore with this key would currently be incomplete: %s", k.Problem)

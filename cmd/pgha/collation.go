@@ -91,7 +91,7 @@ func printCollations(w io.Writer, list api.Collations) error {
 				api.Printable(o.Database), api.Printable(rule))
 		}
 		if o.Change == collation.Unknown && o.Indexes > 0 {
-			fmt.Fprintf(w, "Use amcheck to see whether a change of %s affects the data in %s: pgha help collation.md\n",
+			fmt.Fprintf(w, "Use amcheck to see whether a change of %s affects the data in %s: pgha help collation\n",
 				o.Locale, api.Printable(o.Database))
 		}
 	}

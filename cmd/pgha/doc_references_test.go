@@ -121,13 +121,13 @@ func TestDocumentedNamesExist(t *testing.T) {
 		}
 	}
 	p := cluster.DefaultPorts()
-	requirements, err := os.ReadFile("../../docs/requirements.md")
+	requirements, err := os.ReadFile("../../docs/reference/requirements.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, port := range []uint16{p.Postgres, p.ReadWrite, p.ReadOnly, p.Patroni, p.EtcdClient, p.EtcdPeer, p.Stats, p.Health, p.API} {
 		if !strings.Contains(string(requirements), "\n| "+strconv.Itoa(int(port))+" |") {
-			t.Errorf("docs/requirements.md has no port %d", port)
+			t.Errorf("docs/reference/requirements.md has no port %d", port)
 		}
 	}
 }

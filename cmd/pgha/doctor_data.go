@@ -66,6 +66,6 @@ func printDataReport(w io.Writer, report api.DataReport) {
 		printToDo(w, []string{"repair it: " + api.RepairCommand})
 	}
 	if lacksChecksums {
-		printToDo(w, []string{"turn checksums on: pgha help enable-data-checksums"})
+		printToDo(w, []string{"turn checksums on: pgha help checksums"})
 	}
 }

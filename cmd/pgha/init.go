@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/urfave/cli/v2"
 
@@ -16,11 +17,13 @@ import (
 
 func initCommand() *cli.Command {
 	return &cli.Command{
-		Name:  "init",
-		Usage: "create a new cluster with this host as the first node",
-		UsageText: "pgha init --clients 10.0.0.0/16   # applications connect from this network\n" +
+		Name:        "init",
+		Usage:       "create a new cluster with this host as the first node",
+		Description: "A first cluster needs no option. The command shows its plan, and asks before it changes anything.",
+		UsageText: "pgha init\n" +
+			"pgha init --clients 10.0.0.0/16   # applications connect from this network\n" +
 			"pgha init --adopt /var/lib/postgresql/15/main   # keep an existing database",
-		Flags: append([]cli.Flag{
+		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "cluster", Value: "main", Usage: "`NAME` of the cluster"},
 			&cli.StringFlag{Name: "postgres", Usage: "PostgreSQL's major `VERSION`, such as 17, from the distribution or else from PGDG",
 				DefaultText: "the newest installed version, or the distribution's"},
@@ -33,31 +36,23 @@ func initCommand() *cli.Command {
 			&cli.StringFlag{Name: "profile", Value: setup.DefaultProfile,
 				Usage: "timers: fast, instant (hosts that never pause), steady (slow disks) or wide (distant sites)"},
 			&cli.StringFlag{Name: "adopt", Usage: "take over the existing PostgreSQL data directory `DIR`"},
-			&cli.StringFlag{Name: "restore", Usage: "like --restore-file, but other users may see the recovery `KEY` on the command line"},
-			&cli.StringFlag{Name: "restore-file",
-				Usage: "restore a lost cluster with the recovery key in `FILE` (- for standard input), or from a local repository's directory"},
-			&cli.StringFlag{Name: "store", Usage: "with --restore-file: the `STORE` to which the backups were moved or copied"},
-			&cli.StringFlag{Name: "store-time",
-				Usage: "with --restore-file: read a versioned repository as it was at `TIME`, before its backups were deleted"},
-			&cli.StringFlag{Name: "key-file", Usage: "with --restore-file: read the repository's current access key (S3: " +
-				"ID:SECRET) from `FILE`",
-				DefaultText: "from the recovery key"},
-			&cli.StringFlag{Name: hostKeyFlag, Usage: "with --restore-file: the `FINGERPRINT` of the SSH server's new host key"},
-			&cli.BoolFlag{Name: "identity", Usage: "with --restore-file: use this Azure VM's managed identity for the repository"},
-			&cli.StringFlag{Name: "client-id", Usage: "with --identity: the identity's client `ID`, if the VM has several"},
-			&cli.StringFlag{Name: "to", Usage: "with --restore-file: the `TIME` to restore to, such as \"2026-12-21 14:02:59+00\"",
-				DefaultText: "the newest state"},
-			&cli.StringFlag{Name: "as", Usage: "with --restore-file: create an independent copy named `NAME`; the original may keep running"},
 			&cli.BoolFlag{Name: "backups", Usage: "keep backups on the data nodes' own disks as soon as there are two",
 				DefaultText: "true, except with --adopt or --no-service"},
 			&cli.BoolFlag{Name: "no-backups", Usage: "disable backups until pgha backup on"},
-			&cli.StringFlag{Name: "secret-file", Usage: "let data nodes join with the shared secret in `FILE` (pgha token generate)"},
-			&cli.StringFlag{Name: "witness-secret-file",
-				Usage: "let a witness join with the shared secret in `FILE`, which must differ from the data nodes' secret"},
-			&cli.DurationFlag{Name: "secret-ttl", Usage: "how long these secrets are valid, such as 30m or 24h",
-				Value: cluster.DefaultTokenTTL},
-		}, nodeFlags()...),
+		}, nodeFlags(), initSecretFlags(), initRestoreFlags()),
 		Action: setupAction(runInit, printInit),
+	}
+}
+
+func initSecretFlags() []cli.Flag {
+	const category = "To let hosts join without tokens:"
+	return []cli.Flag{
+		&cli.StringFlag{Name: "secret-file", Category: category,
+			Usage: "let data nodes join with the shared secret in `FILE` (pgha token generate)"},
+		&cli.StringFlag{Name: "witness-secret-file", Category: category,
+			Usage: "let a witness join with the shared secret in `FILE`, which must differ from the data nodes' secret"},
+		&cli.DurationFlag{Name: "secret-ttl", Category: category, Value: cluster.DefaultTokenTTL,
+			Usage: "how long these secrets are valid, such as 30m or 24h"},
 	}
 }
 
@@ -136,7 +131,7 @@ func printRestoredHints(c *cli.Context, r setup.Result, state config.State) {
 	say(w, "Databases, users and passwords are restored. Connect clients to %s.", api.OrList(r.ReadWrite))
 	switch {
 	case state.Adopted != "": // a copy made with --as adopts the restored data as a new cluster
-		say(w, "The copy's CA for clients (sslrootcert) is %s.", r.CA)
+		say(w, "The staging cluster's CA for clients (sslrootcert) is %s.", r.CA)
 	case c.IsSet("store-time"):
 		say(w, "A full backup to a new repository starts automatically. Save its recovery key: pgha backup key")
 	default:

@@ -17,6 +17,27 @@ import (
 	"pgha/internal/setup"
 )
 
+func initRestoreFlags() []cli.Flag {
+	const category = "To restore a cluster from its backups:"
+	return []cli.Flag{
+		&cli.StringFlag{Name: "restore-file", Category: category,
+			Usage: "restore with the recovery key in `FILE` (- for standard input), or from a local repository's directory"},
+		&cli.StringFlag{Name: "restore", Category: category,
+			Usage: "like --restore-file, but other users may see the recovery `KEY` on the command line"},
+		&cli.StringFlag{Name: "to", Category: category, DefaultText: "the newest state",
+			Usage: "the `TIME` to restore to, such as \"2026-12-21 14:02:59+00\""},
+		&cli.StringFlag{Name: "as", Category: category, Usage: "create a staging cluster named `NAME`; the original may keep running"},
+		&cli.StringFlag{Name: "store", Category: category, Usage: "the `STORE` to which the backups were moved or copied"},
+		&cli.StringFlag{Name: "store-time", Category: category,
+			Usage: "read a versioned repository as it was at `TIME`, before its backups were deleted"},
+		&cli.StringFlag{Name: "key-file", Category: category, DefaultText: "from the recovery key",
+			Usage: "read the repository's current access key (S3: ID:SECRET) from `FILE`"},
+		&cli.StringFlag{Name: hostKeyFlag, Category: category, Usage: "the `FINGERPRINT` of the SSH server's new host key"},
+		&cli.BoolFlag{Name: "identity", Category: category, Usage: "use this Azure VM's managed identity for the repository"},
+		&cli.StringFlag{Name: "client-id", Category: category, Usage: "with --identity: the identity's client `ID`, if the VM has several"},
+	}
+}
+
 func runInitRestore(c *cli.Context, s *setup.Setup) error {
 	if err := host.CheckRoot(); err != nil {
 		return err

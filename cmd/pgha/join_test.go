@@ -1,10 +1,17 @@
 package main
 
 import (
+	"flag"
+	"os"
 	"strings"
 	"testing"
 
+	"github.com/creack/pty"
+	"github.com/urfave/cli/v2"
+
 	"pgha/internal/model/cluster"
+	"pgha/tests/kit/errtest"
+	"pgha/tests/kit/must"
 )
 
 // sampleToken is the witness token of a test cluster that no longer exists.
@@ -28,5 +35,28 @@ func TestFindTokenJoinsParts(t *testing.T) {
 		if _, err := findToken(strings.Join(args, " "), args); err == nil {
 			t.Errorf("%q was accepted", args)
 		}
+	}
+}
+
+func TestJoinAsksForMissingToken(t *testing.T) {
+	keyboard, tty, err := pty.Open()
+	must.Succeed(t, err)
+	defer tty.Close()
+	defer keyboard.Close()
+	_, err = keyboard.WriteString("pgha join --witness " + sampleToken + "\n")
+	must.Succeed(t, err)
+	want, err := cluster.FindToken(sampleToken)
+	must.Succeed(t, err)
+	c := cli.NewContext(newApp(), flag.NewFlagSet("join", flag.ContinueOnError), nil)
+	_, prompt := captureOutput(t, "", func() {
+		_, err := readToken(c)
+		errtest.Check(t, "without a terminal", err, "join needs the token")
+		os.Stdin = tty
+		if got, err := readToken(c); err != nil || got.ID != want.ID {
+			t.Errorf("got the token %v, %v", got.ID, err)
+		}
+	})
+	if prompt != "Token (not shown): \n" {
+		t.Errorf("the prompt is %q", prompt)
 	}
 }

@@ -41,7 +41,7 @@ func printOperations(w io.Writer, all []api.Operation) error {
 		fmt.Fprintln(w, "No operation has run yet.")
 		return nil
 	}
-	t := newTable(w)
+	t := newTable(w, "ON", "BY", "TOOK")
 	fmt.Fprintln(t, "ID\tSTARTED\tTOOK\tBY\tON\tSTATE\tOPERATION")
 	for _, o := range slices.Backward(all) { // the newest stay on the screen
 		took := max(0, cmp.Or(o.Ended, time.Now()).Sub(o.Started)).Round(time.Second)

@@ -122,8 +122,12 @@ func printDrops(out io.Writer, found api.Drops) {
 		if d.Table != "" {
 			table = qualifyTable(d.Schema, d.Table)
 		}
-		if table != "" && !found.NoPrimary { // --table needs a primary
+		switch {
+		case found.NoPrimary: // the other restores need one
+		case table != "":
 			command = formatTableRestore(to, d.Database, table)
+		case d.Statement == drops.DropDatabase && d.Database != "":
+			command = fmt.Sprintf("pgha restore --to %q --dropped-database %s", to, remedy.Quote(d.Database))
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", to, d.Statement, api.Printable(d.Database), api.Printable(table))
 	}

@@ -7,15 +7,18 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
+	"pgha/api"
+	"pgha/internal/pg/sqladmin"
 	"pgha/tests/kit/must"
 )
 
 const screenColumns, screenRows = 80, 24
 
-var updateScreens = flag.Bool("update", false, "rewrite the files in testdata/screens")
+var update = flag.Bool("update", false, "rewrite the files in testdata/screens, and the generated pages of the manual")
 
 // verbatimLineRE matches a command, a token or a URL that stands alone on its line.
 var verbatimLineRE = regexp.MustCompile(`^ +(sudo |PGPASSWORD=\S+ )?(pgha |psql |systemctl |apt-get |chown |postgresql://|restrict,)`)
@@ -41,8 +44,13 @@ func checkScreen(t *testing.T, name, text string) {
 	if rows >= screenRows {
 		t.Errorf("%s takes %d rows", name, rows)
 	}
-	file := filepath.Join("testdata", "screens", name+".txt")
-	if *updateScreens {
+	checkFile(t, filepath.Join("testdata", "screens", name+".txt"), text)
+}
+
+// checkFile requires that the file holds text. With -update, it writes the file first.
+func checkFile(t *testing.T, file, text string) {
+	t.Helper()
+	if *update {
 		must.Succeed(t, os.MkdirAll(filepath.Dir(file), 0o755))
 		must.Succeed(t, os.WriteFile(file, []byte(text), 0o644))
 	}
@@ -99,7 +107,7 @@ func TestTableFitsOnTerminal(t *testing.T) {
 		"A\tB\n数据\tup\n":                                 "A     B\n数据  up\n",
 		"A\tB\nn1\tup\n":                                 "A   B\nn1  up\n",
 		"A\tB\nn1\t" + long + " too\n":                   "A   B\nn1  " + strings.Repeat("word ", 14) + "word\n    end too\n",
-		"A\tWHAT\tLAG\tSTATE\nn1\t" + long + "\t-\tup\n": "n1\n  what " + strings.Repeat("word ", 13) + "word\n  word end, state up\n",
+		"A\tWHAT\tLAG\tSTATE\nn1\t" + long + "\t-\tup\n": "n1\n  what: " + strings.Repeat("word ", 13) + "word\n    word end\n  state: up\n",
 	} {
 		got := onScreen(func(w screen) {
 			table := newTable(w)
@@ -110,6 +118,23 @@ func TestTableFitsOnTerminal(t *testing.T) {
 			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
 	}
+}
+
+func TestListsOnTerminal(t *testing.T) {
+	start := time.Date(2027, 1, 2, 2, 0, 0, 0, time.Local)
+	full := api.Backup{Node: "db_prod_01", Label: "20270102-020000F", Full: true, Started: start, Ended: start.Add(95 * time.Second),
+		Size: 12 << 30, Stored: 3 << 30, Timeline: 4}
+	incremental := full
+	incremental.Full, incremental.Label, incremental.Needs = false, "20270102-020000F_20270103-020000I", []string{full.Label}
+	checkScreen(t, "backup-list", onScreen(func(w screen) { must.Succeed(t, printBackupList(w, []api.Backup{full, incremental})) }))
+
+	operation := api.Operation{ID: "k3v7q2xa", Actor: "root@db_prod_01", Node: "db_prod_01", State: api.OperationDone,
+		Started: start, Ended: start.Add(95 * time.Second), Command: "pgha restore --table orders --to '2027-01-02 01:14:09+00'"}
+	checkScreen(t, "operation-list", onScreen(func(w screen) { must.Succeed(t, printOperations(w, []api.Operation{operation})) }))
+
+	users := []sqladmin.User{{Name: "pgha_monitor", Own: true, Monitor: true}, {Name: "postgres", Superuser: true, Own: true},
+		{Name: "reports", Password: true, ReadOnly: true, Databases: []string{"shop", "warehouse"}, Connections: 2}}
+	checkScreen(t, "user-list", onScreen(func(w screen) { must.Succeed(t, printUsers(w, users)) }))
 }
 
 func TestHelpFitsOnTerminal(t *testing.T) {

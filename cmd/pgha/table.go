@@ -8,18 +8,25 @@ import (
 	"text/tabwriter"
 
 	"github.com/charmbracelet/x/ansi"
+
+	"pgha/api"
+	"pgha/internal/ui/prose"
 )
 
 // minLastColumn is the least width in which the last column of a table is still readable when wrapped.
 const minLastColumn = 30
 
-// table aligns tab-separated columns. If they are too wide for a terminal, it wraps the last one, or else prints each row as a sentence.
+// table aligns tab-separated columns. On a terminal that is too narrow for them, it omits the optional columns and wraps the last one.
+// If that is not enough, it prints each value on a line of its own.
 type table struct {
 	strings.Builder
-	out screen
+	out      screen
+	optional []string // headings of columns, the least useful first
 }
 
-func newTable(w io.Writer) *table { return &table{out: screenOf(w)} }
+func newTable(w io.Writer, optional ...string) *table {
+	return &table{out: screenOf(w), optional: optional}
+}
 
 // Flush prints the table.
 func (t *table) Flush() error {
@@ -29,8 +36,33 @@ func (t *table) Flush() error {
 		_, err := io.WriteString(t.out, align(text))
 		return err
 	}
-	t.out.printLines(t.fit(strings.Split(strings.TrimSuffix(text, "\n"), "\n")))
+	rows := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
+	lines, fits := t.fit(rows)
+	var omitted []string
+	for _, heading := range t.optional {
+		if fits {
+			break
+		}
+		rows, omitted = withoutColumn(rows, heading), append(omitted, heading)
+		lines, fits = t.fit(rows)
+	}
+	if !fits {
+		lines = t.asRecords(cutHeading(rows))
+	}
+	t.out.printLines(lines)
+	if len(omitted) > 0 {
+		say(t.out, "To see %s too, widen the window or add | cat", api.AndList(omitted))
+	}
 	return nil
+}
+
+func withoutColumn(rows []string, heading string) (out []string) {
+	column := slices.Index(strings.Split(rows[0], "\t"), heading)
+	for _, row := range rows {
+		cells := strings.Split(row, "\t")
+		out = append(out, strings.Join(slices.Delete(cells, column, column+1), "\t"))
+	}
+	return out
 }
 
 func align(text string) string {
@@ -54,7 +86,8 @@ func alignWide(text string) string {
 	return strings.ReplaceAll(align(filled.String()), filler, "")
 }
 
-func (t *table) fit(rows []string) (lines []string) {
+// fit aligns the rows and wraps their last column. It fails if the other columns leave too little room for that.
+func (t *table) fit(rows []string) (lines []string, ok bool) {
 	aligned := strings.Split(alignWide(strings.Join(rows, "\n")), "\n")
 	for i, row := range rows {
 		line := strings.TrimRight(aligned[i], " ")
@@ -66,29 +99,35 @@ func (t *table) fit(rows []string) (lines []string) {
 		lastCell := row[lastTab+1:]
 		before := strings.TrimSuffix(aligned[i], lastCell)
 		if t.out.width-ansi.StringWidth(before) < minLastColumn {
-			return t.asSentences(rows)
+			return nil, false
 		}
 		lines = append(lines, t.out.labeled(before, lastCell)...)
 	}
-	return lines
+	return lines, true
 }
 
-// asSentences names each value by its column, if the first row is a heading.
-func (t *table) asSentences(rows []string) (lines []string) {
-	var heading []string
-	if rows[0] == strings.ToUpper(rows[0]) {
-		heading, rows = strings.Split(strings.ToLower(rows[0]), "\t"), rows[1:]
+// cutHeading returns the names of the columns, if the first row is in capitals, and the other rows.
+func cutHeading(rows []string) (heading, rest []string) {
+	if rows[0] != strings.ToUpper(rows[0]) {
+		return nil, rows
 	}
+	return strings.Split(strings.ToLower(rows[0]), "\t"), rows[1:]
+}
+
+// asRecords returns the first value of each row, and below it the others, each with the name of its column.
+func (t *table) asRecords(heading, rows []string) (lines []string) {
 	for _, row := range rows {
 		cells := strings.Split(row, "\t")
-		for i := 1; i < min(len(cells), len(heading)); i++ {
-			if cells[i] != "" && cells[i] != "-" && heading[i] != "" {
-				cells[i] = heading[i] + " " + cells[i]
+		lines = append(lines, t.out.labeled("", cells[0])...)
+		for i, cell := range cells {
+			if i == 0 || cell == "" || cell == "-" {
+				continue
 			}
+			if len(cells) > 2 && i < len(heading) && heading[i] != "" {
+				cell = heading[i] + ": " + cell
+			}
+			lines = append(lines, prose.WrapWithIndent("  ", verbatimIndent, []prose.Span{{Text: api.Printable(cell)}}, t.out.width)...)
 		}
-		lines = append(lines, cells[0])
-		values := slices.DeleteFunc(cells[1:], func(cell string) bool { return cell == "" || cell == "-" })
-		lines = append(lines, t.out.labeled("  ", strings.Join(values, ", "))...)
 	}
 	return lines
 }

@@ -29,7 +29,7 @@ func upgradeCommand() *cli.Command {
 		Name:  "upgrade",
 		Usage: "upgrade pgha on every node, without a restart of PostgreSQL",
 		Description: "Copy the new binary to one data node and run it there: ./pgha upgrade. Nodes are upgraded one at\n" +
-			"a time, the witness first and the primary last. PostgreSQL, Patroni and HAProxy keep running; clients are not\n" +
+			"a time, the witness first and the primary last. PostgreSQL and HAProxy keep running; clients are not\n" +
 			"affected. A node that does not become healthy rolls back automatically, and the upgrade stops.\n" +
 			"After an interruption, repeat the command.",
 		UsageText: "./pgha upgrade --dry-run   # the new binary, not the installed one\n" +
@@ -102,7 +102,7 @@ func confirmUpgrade(c *cli.Context, version string) ([]string, error) {
 		return toUpgrade, nil
 	}
 	return toUpgrade, confirm(c.Context, canSkipPrompt(c),
-		fmt.Sprintf("%s\nThis installs pgha %s on %s. PostgreSQL, Patroni and HAProxy keep running; clients are not affected. Continue?",
+		fmt.Sprintf("%s\nThis installs pgha %s on %s. PostgreSQL and HAProxy keep running; clients are not affected. Continue?",
 			api.VersionsText(s.Members), version, cmp.Or(onlyNode, "every node, one after the other")))
 }
 

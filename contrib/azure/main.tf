@@ -1,5 +1,5 @@
 # A pgha cluster on Azure: three VMs in three zones, behind an internal load balancer.
-# See docs/azure.md. The template is tested with a mocked provider and has never been deployed on Azure.
+# See docs/guides/azure.md. The template is tested with a mocked provider and has never been deployed on Azure.
 terraform {
   required_version = ">= 1.7"
   required_providers {

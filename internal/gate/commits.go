@@ -6,7 +6,7 @@ import (
 )
 
 // Commits states where the acknowledged commits are, once the last primary is fenced. It is the one analysis of data loss: the
-// gate, the status, a manual failover, a recovery and the record of a failover all use it. docs/fencing.md has the proof.
+// gate, the status, a manual failover, a recovery and the record of a failover all use it. docs/design/fencing.md has the proof.
 type Commits struct {
 	// Async is set if replication is asynchronous, so that only Last is sure to have every acknowledged commit.
 	Async bool

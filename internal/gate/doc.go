@@ -4,12 +4,12 @@
 // One etcd key, the [Record], names the gate owner, which holds the write lease and renews it periodically with a transaction.
 // Each committed renewal lets the owner's kernel pass traffic for one promise (the lease duration), counted from before the
 // renewal was sent. When renewals stop, the kernel closes the gate without the help of any process. A node that has waited longer
-// than the promise then takes the record and Patroni's leader key in one transaction. See docs/fencing.md for the protocol, its
+// than the promise then takes the record and Patroni's leader key in one transaction. See docs/design/fencing.md for the protocol, its
 // assumptions and its proof.
 //
 // With the "instant" profile the gate also requires a heartbeat lease, which other members grant from memory ten times a second;
 // see [HeartbeatMachine]. When the owner's heartbeats stop, the other members revoke that lease and need not wait for the
-// promise. See docs/heartbeat.md.
+// promise. See docs/design/heartbeat.md.
 //
 // Invariants:
 //

@@ -121,7 +121,7 @@ func (w *world) checkLatePromotion(h *host) {
 }
 
 // knownReturns counts the returns that precede the branch or its parent. A replica that streams from the returned primary before its
-// own promotion begins takes the timeline after that primary's. No skip prevents that; docs/fencing.md names this limit.
+// own promotion begins takes the timeline after that primary's. No skip prevents that; docs/design/fencing.md names this limit.
 func (b *branch) knownReturns() int { return max(b.returns, b.parent.returns) }
 
 // isUnapprovedPrimary reports whether h is writable after a late promotion. Its gate then blocks pg_rewind too.

@@ -8,7 +8,7 @@ import (
 )
 
 // A site move replaces the etcd cluster that holds the record. The rules in this file keep the old cluster from choosing an owner
-// afterwards: the owner "seals" the record there, with a promise that never expires (docs/fencing.md).
+// afterwards: the owner "seals" the record there, with a promise that never expires (docs/design/fencing.md).
 
 // SealedPromise is the promise of a sealed record. No candidate outlasts it.
 const SealedPromise = 100 * 365 * 24 * time.Hour

@@ -18,7 +18,7 @@ import (
 
 // An etcd member whose disk lost or corrupted a write evaluates transactions on different data than its peers: a transaction can
 // succeed there and fail on all others. Every node therefore compares its member's hash with those of the others, and its gate
-// ignores a corrupt member (docs/fencing.md).
+// ignores a corrupt member (docs/design/fencing.md).
 
 const (
 	// hashCheckInterval is the normal delay between comparisons. Each takes about 10 ms of CPU across all members, which is 0.1 %

@@ -284,7 +284,7 @@ func (l *Local) DescribeQuorumWait() string {
 	return s + ")"
 }
 
-// ClientAddr returns etcd's only client address. It is on loopback because only the local Patroni needs it (docs/architecture.md).
+// ClientAddr returns etcd's only client address. It is on loopback because only the local Patroni needs it (docs/design/architecture.md).
 func (l *Local) ClientAddr() string {
 	return hostPort(netip.AddrFrom4([4]byte{127, 0, 0, 1}), l.n.Config.Ports.EtcdClient)
 }

@@ -19,7 +19,7 @@ import (
 
 // Just before a planned stop of PostgreSQL, the primary holds new connections in its kernel, which covers every HAProxy, and
 // drains the existing sessions. Patroni triggers this, because it needs some tenths of a second between the request and the stop,
-// during which clients can continue. See docs/architecture.md.
+// during which clients can continue. See docs/design/architecture.md.
 
 const (
 	// plannedStopTimeout is how long Patroni may take to stop PostgreSQL, unless the checkpoint that it writes first advances.

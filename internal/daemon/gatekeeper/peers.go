@@ -19,7 +19,7 @@ import (
 const pathNoTakeover = "/v1/gate/keep-off"
 
 // NoTakeoverRequest asks a member not to become the gate owner for a while. An owner without a quorum sends it to all other
-// members (docs/fencing.md).
+// members (docs/design/fencing.md).
 type NoTakeoverRequest struct {
 	Epoch uint64        `json:"epoch"`
 	For   time.Duration `json:"for"` // nanoseconds

@@ -10,7 +10,7 @@ import (
 )
 
 // PostgreSQL applies an empty synchronous_standby_names to waiting commits only after a running checkpoint has ended. Until then,
-// Patroni names the stand-in: a replication connection of pgha that confirms all WAL and stores none (docs/fencing.md).
+// Patroni names the stand-in: a replication connection of pgha that confirms all WAL and stores none (docs/design/fencing.md).
 
 // standInRetryDelay separates the stand-in's attempts to connect.
 const standInRetryDelay = 500 * time.Millisecond

@@ -1,5 +1,5 @@
 // Package heartbeatproc manages the heartbeat process, which runs next to the daemon and exchanges heartbeats with the other members
-// (docs/heartbeat.md). It starts the process, gives it the member list, relays configuration and status between it and the gate,
+// (docs/design/heartbeat.md). It starts the process, gives it the member list, relays configuration and status between it and the gate,
 // and saves the gaps that it measures.
 //
 // Invariants:

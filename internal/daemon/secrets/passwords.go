@@ -14,7 +14,7 @@ import (
 )
 
 // rotatePasswords gives Patroni's API and the status page new passwords. The
-// roles that pgha uses in PostgreSQL have none (docs/architecture.md).
+// roles that pgha uses in PostgreSQL have none (docs/design/architecture.md).
 func (m *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run, _ node.None) (api.RotatePasswordsResult, error) {
 	store, err := m.n.Store()
 	if err != nil {

@@ -131,7 +131,7 @@ func (c serverCertChange) plan() api.Plan {
 		p.Warning = "Clients that verify the server need pgha's CA (pgha cert ca), and a node's address or a name in the setting san."
 	case c.from.Chain == nil:
 		p.Warning = "Clients that trust only pgha's CA, or that verify another name or address, can no longer connect. " +
-			"See pgha help connect."
+			"See pgha help server-certificate."
 	}
 	return p
 }

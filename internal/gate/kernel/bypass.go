@@ -15,7 +15,7 @@ import (
 )
 
 // The bypass translates new client connections from HAProxy's ports to PostgreSQL's. It has its own table, and the gate filters its
-// packets after the translation, like any others. docs/architecture.md explains each rule.
+// packets after the translation, like any others. docs/design/architecture.md explains each rule.
 
 var bypassTable = &nftables.Table{Name: "pgha_bypass", Family: nftables.TableFamilyINet}
 

@@ -11,7 +11,7 @@ import (
 )
 
 // The pooled bypass skips HAProxy twice: it leads clients to the pooler, and the pooler to PostgreSQL.
-// Each step applies to new connections while its port is in the set "pooled". docs/architecture.md explains the rules.
+// Each step applies to new connections while its port is in the set "pooled". docs/design/architecture.md explains the rules.
 
 const (
 	setPooled           = "pooled"

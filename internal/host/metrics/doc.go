@@ -2,7 +2,7 @@
 //
 // Invariants:
 //
-//   - Every pgha metric is listed in [Families], and therefore in docs/metrics.md.
+//   - Every pgha metric is listed in [Families], and therefore in docs/reference/metrics.md.
 //   - Each scrape reads all components concurrently and caches nothing, so no value is older than the scrape. A component that
 //     exceeds [Timeout] is omitted and flagged in pgha_scrape_ok; it does not delay the others.
 //   - Of the metrics that libraries put into the global registry, only etcd's are served.

@@ -19,7 +19,7 @@ import (
 	"time"
 )
 
-var update = flag.Bool("update", false, "rewrite the table in docs/metrics.md")
+var update = flag.Bool("update", false, "rewrite the table in docs/reference/metrics.md")
 
 func scrape(t *testing.T, r *Registry) string {
 	t.Helper()
@@ -212,9 +212,9 @@ func TestAssetsUseKnownMetrics(t *testing.T) {
 	}
 }
 
-// TestDocumentation checks that the table in docs/metrics.md matches Families.
+// TestDocumentation checks that the table in docs/reference/metrics.md matches Families.
 func TestDocumentation(t *testing.T) {
-	const path, begin, end = "../../../docs/metrics.md", "<!-- metrics: begin -->\n", "<!-- metrics: end -->"
+	const path, begin, end = "../../../docs/reference/metrics.md", "<!-- metrics: begin -->\n", "<!-- metrics: end -->"
 	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

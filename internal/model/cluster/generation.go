@@ -2,7 +2,7 @@ package cluster
 
 import "time"
 
-// GenerationRef identifies a generation of the cluster. A recovery or a site move starts the next one (docs/architecture.md).
+// GenerationRef identifies a generation of the cluster. A recovery or a site move starts the next one (docs/design/architecture.md).
 type GenerationRef struct {
 	Number uint64    `json:"number"` // 1 after init; 0 if unknown
 	ID     string    `json:"id,omitempty"`

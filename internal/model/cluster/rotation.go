@@ -22,7 +22,7 @@ const (
 // CAPhase is the phase of a CA rotation.
 type CAPhase string
 
-// Phases of a CA rotation (see docs/architecture.md).
+// Phases of a CA rotation (see docs/design/architecture.md).
 const (
 	CATrust CAPhase = "trust" // both CAs are trusted, the old CA signs
 	CASign  CAPhase = "sign"  // both CAs are trusted, the new CA signs

@@ -7,7 +7,7 @@ import (
 )
 
 // Every member belongs to a site, and one site is active. Members of the other sites are remote: they are etcd learners and
-// asynchronous replicas (docs/second-site.md).
+// asynchronous replicas (docs/guides/second-site.md).
 
 const (
 	// DefaultSite is the site of the node that ran init. It is stored as "", so a cluster with one site stores no site at all.

@@ -32,7 +32,7 @@ func StartHosts(nodes ...string) (steps api.NextSteps) {
 	text := "bring back " + strings.Join(nodes, ", ") + " (its pgha does not answer): " + StartRemedy
 	if len(nodes) > 1 {
 		text = "bring back " + strings.Join(nodes, ", ") + " (their pgha does not answer): " + StartRemedy +
-			"; if pgha runs there, the network or a firewall cuts this host off (pgha help networks)"
+			"; if pgha runs there, the network or a firewall cuts this host off (pgha help unreachable-node)"
 	}
 	for _, node := range nodes {
 		steps = append(steps, api.NextStep{Action: api.StepStartHost, Node: node, Text: text})

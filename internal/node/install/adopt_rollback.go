@@ -18,7 +18,7 @@ const (
 	rolesScript = "roles-before-pgha.sql"
 )
 
-// keepOriginals saves what an adoption or the new Patroni overwrites in the data directory, for the rollback in docs/migration.md.
+// keepOriginals saves what an adoption or the new Patroni overwrites in the data directory, for the rollback in docs/guides/migration.md.
 func (a *Adoption) keepOriginals() error {
 	for _, name := range []string{"postgresql.conf", "postgresql.auto.conf", "pg_hba.conf", "pg_ident.conf", patroniCache} {
 		text, err := fsx.ReadFile(filepath.Join(a.Dir, name))

@@ -145,17 +145,25 @@ func (m *Manager) OpenRawSocket(ctx context.Context) (int, error) {
 	return floatip.OpenSocket(rawSocketPath(m.n.Paths), func() error { return m.runOnHost(ctx, hostRawSocket, own) })
 }
 
-// runOnHost runs a host task outside the sandbox, or in this process if there is no sandbox.
-// Runs of the same task take turns, because they share a unit name and an output file.
-func (m *Manager) runOnHost(ctx context.Context, task string, args ...string) error {
+// awaitTurn waits until no other run of the task is in progress. Such runs would share a unit name and an output file.
+func (m *Manager) awaitTurn(ctx context.Context, task string) (endTurn func(), err error) {
 	stored, _ := m.hostTaskTurns.LoadOrStore(task, make(chan struct{}, 1))
 	turn := stored.(chan struct{})
 	select {
 	case turn <- struct{}{}:
-		defer func() { <-turn }()
+		return func() { <-turn }, nil
 	case <-ctx.Done():
-		return ctx.Err()
+		return nil, ctx.Err()
 	}
+}
+
+// runOnHost runs a host task outside the sandbox, or in this process if there is no sandbox.
+func (m *Manager) runOnHost(ctx context.Context, task string, args ...string) error {
+	endTurn, err := m.awaitTurn(ctx, task)
+	if err != nil {
+		return err
+	}
+	defer endTurn()
 	if m.deps.Foreground {
 		return RunHostTask(ctx, m.n.Paths, task, args, io.Discard)
 	}

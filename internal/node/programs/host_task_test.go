@@ -1,6 +1,7 @@
 package programs
 
 import (
+	"context"
 	"errors"
 	"io"
 	"os"
@@ -8,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -15,6 +18,8 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
 	"pgha/systemd"
+	"pgha/tests/kit/errtest"
+	"pgha/tests/kit/must"
 )
 
 func TestDatabaseDirs(t *testing.T) {
@@ -175,4 +180,24 @@ func TestSandboxConfigValidation(t *testing.T) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
 	}
+}
+
+func TestRunsOfOneHostTaskTakeTurns(t *testing.T) {
+	m := newTestManager(t)
+	m.deps.Foreground = true
+	synctest.Test(t, func(t *testing.T) {
+		run := func(task string) error {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			return m.runOnHost(ctx, task)
+		}
+		const hasRun = "there is no task" // the result of these made-up tasks
+		endTurn, err := m.awaitTurn(t.Context(), "first")
+		must.Succeed(t, err)
+		errtest.Check(t, "the same task", run("first"), context.DeadlineExceeded.Error())
+		errtest.Check(t, "another task", run("second"), hasRun)
+		time.AfterFunc(time.Second, endTurn)
+		errtest.Check(t, "the same task, when the first run ends", run("first"), hasRun)
+		errtest.Check(t, "the same task, after a failed run", run("first"), hasRun)
+	})
 }

@@ -28,7 +28,7 @@ import (
 )
 
 // The pooler is optional. On each data node it sits between HAProxy's client frontend and the route to the primary. See
-// docs/architecture.md.
+// docs/design/architecture.md.
 
 const (
 	poolerName = "pgbouncer"

@@ -19,7 +19,7 @@ import (
 
 // A cluster starts a new generation whenever it is recovered from one node or a snapshot, or moved to another site. Nodes of an
 // older generation can still have a quorum among themselves. They must stop serving once they learn that they were replaced
-// (docs/architecture.md).
+// (docs/design/architecture.md).
 
 const (
 	// formerMemberInterval paces attempts to contact a lost node, which may never return.

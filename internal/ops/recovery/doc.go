@@ -1,5 +1,5 @@
 // Package recovery takes snapshots of the cluster's state and starts a new generation on one data node: from that node's etcd
-// after the other members were lost, from a snapshot, or to move the cluster to that node's site (docs/architecture.md).
+// after the other members were lost, from a snapshot, or to move the cluster to that node's site (docs/design/architecture.md).
 //
 // Invariants:
 //

@@ -290,7 +290,7 @@ func AcceptsWrites(r api.Report) bool {
 }
 
 // assignLeaderKey overwrites Patroni's leader key with the candidate's name and etcd lease, if nothing has changed since l was
-// read. The candidate's Patroni promotes it once the gate admits it. The key is never deleted; see docs/fencing.md.
+// read. The candidate's Patroni promotes it once the gate admits it. The key is never deleted; see docs/design/fencing.md.
 //
 // Unless allowLoss is set, the sync state must also be unchanged.
 func assignLeaderKey(ctx context.Context, n *node.Node, l node.Leadership, candidate api.Candidate, allowLoss bool) error {

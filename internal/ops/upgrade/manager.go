@@ -55,12 +55,12 @@ func (m *Manager) describeUpgrade(ctx context.Context, _ *node.Node, req api.Upg
 	}
 	p := api.Plan{Title: fmt.Sprintf("Run pgha %s", req.Version)}
 	for _, entry := range nodes {
-		p.Steps = append(p.Steps, fmt.Sprintf("%s: replaces %s. PostgreSQL, Patroni and HAProxy keep running.", entry.name, entry.version))
+		p.Steps = append(p.Steps, fmt.Sprintf("%s: replaces %s. PostgreSQL and HAProxy keep running.", entry.name, entry.version))
 	}
 	return p, nil
 }
 
 func (m *Manager) describeRestart(context.Context, *node.Node, node.None) (api.Plan, error) {
 	return api.Plan{Title: fmt.Sprintf("Restart the daemon on %s", m.n.Config.Name),
-		Steps: []string{"PostgreSQL, Patroni and HAProxy keep running."}}, nil
+		Steps: []string{"PostgreSQL and HAProxy keep running."}}, nil
 }

@@ -218,7 +218,7 @@ const (
 	reasonHBA      = "pg_hba.conf is managed by pgha: add rules with pgha config set hba+=..."
 	reasonFailover = "replication and failover rely on it, and Patroni sets it"
 	reasonLog      = "pgha relies on the location and format of PostgreSQL's log files"
-	reasonLogMode  = "the log may contain sensitive data: to give a log agent access, see pgha help watch"
+	reasonLogMode  = "the log may contain sensitive data: to give a log agent access, see pgha help give-a-log-agent-access"
 	reasonProfile  = "the value follows the timeout profile of the whole cluster: pgha config set profile=..."
 	reasonSafety   = "any other value can lose or corrupt data after a crash"
 )

@@ -155,7 +155,7 @@ func TestCheckParameter(t *testing.T) {
 		{"recovery_prefetch", "off", ""},
 		{"archive_command", "cp %p /x", ""},
 		{"hba_file", "/x", "hba+="},
-		{"log_file_mode", "0640", "pgha help watch"},
+		{"log_file_mode", "0640", "pgha help give-a-log-agent-access"},
 		{"fsync", "off", "lose or corrupt"},
 		{"wal_level", "logical", ""},
 		{"wal_level", "replica", ""},

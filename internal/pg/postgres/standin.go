@@ -16,7 +16,7 @@ import (
 
 // An empty synchronous_standby_names releases commits only once the checkpointer has loaded it, which can take a whole checkpoint.
 // WAL senders load settings at once. So Patroni's launcher names a stand-in meanwhile: a local replication client that confirms WAL
-// without storing it. PostgreSQL ignores the stand-in unless the setting names it. docs/fencing.md has the proof.
+// without storing it. PostgreSQL ignores the stand-in unless the setting names it. docs/design/fencing.md has the proof.
 
 const (
 	// standInName is an application_name that no member can have.

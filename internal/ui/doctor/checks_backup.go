@@ -103,7 +103,7 @@ func decideRepository(o *Observation, f *Facts) verdict {
 		remedy := "on each data node where postgres does not own this path: chown -h postgres: " + remedy.Quote(path) +
 			"; the directories above it must admit postgres too"
 		if b := o.backups(); b != nil && strings.HasPrefix(b.Store, "file:") {
-			remedy = "if id -u postgres differs between the data nodes, make it equal (pgha help backups); otherwise, " + remedy
+			remedy = "if id -u postgres differs between the data nodes, make it equal (pgha help the-uid-on-a-shared-directory); otherwise, " + remedy
 		}
 		return warn("cannot read the backups: "+f.Store.Problem, remedy)
 	}

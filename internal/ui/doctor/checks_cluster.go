@@ -51,7 +51,7 @@ var clusterChecks = []Check{
 	{
 		ID: checkMembers, Group: "cluster", Subject: "that every node answers",
 		Impact: "While a node is down or cut off, the cluster may not survive another failure.",
-		Remedy: "Start the host, or pgha on it. If pgha runs there: pgha help networks. " +
+		Remedy: "Start the host, or pgha on it. If pgha runs there: pgha help unreachable-node. " +
 			"If the machine is lost for good, replace it: pgha help replace-a-vm.",
 		cluster: decideMembers,
 	},

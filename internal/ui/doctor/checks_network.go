@@ -18,7 +18,7 @@ var networkChecks = []Check{
 		ID: checkNetwork, Group: "network", Subject: "that the nodes reach each other, both ways",
 		needs: []string{srcNetwork}, causes: []string{checkMembers, checkProcesses},
 		Impact:  "Over a broken path, a node may vote but not replicate, or replicate but not vote.",
-		Remedy:  "The finding names a blocked port, an MTU black hole or a wrong source address. pgha help networks has the repair of each.",
+		Remedy:  "The finding names a blocked port, an MTU black hole or a wrong source address. pgha help unreachable-node has the repair of each.",
 		cluster: decideNetwork,
 	},
 	{

@@ -45,7 +45,7 @@ func decidePath(o *Observation, from, to string) verdict {
 	if target != nil && slices.ContainsFunc(failed, func(r Probe) bool { return slices.Contains(target.Dropping, r.What) }) {
 		// The counters have no addresses, so a stranger at the same port looks the same.
 		return critical(found+": pgha's firewall there drops packets, probably these, for a wrong source address",
-			fmt.Sprintf("exempt the traffic from %s to %s from NAT, or else open TCP %s: pgha help networks", from, to, formatPorts(ports)))
+			fmt.Sprintf("exempt the traffic from %s to %s from NAT, or else open TCP %s: pgha help unreachable-node", from, to, formatPorts(ports)))
 	}
 	if o.pathState(from, to) == netpath.Open && slices.ContainsFunc(failed, Probe.isToAPI) {
 		return critical(found+": packets arrive, but requests fail: "+failed[0].Error, "check the way back, on "+to+": pgha doctor")

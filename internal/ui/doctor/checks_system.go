@@ -177,7 +177,7 @@ var systemChecks = []Check{
 		ID: "confinement", Group: "system", Subject: "that Patroni, PostgreSQL and HAProxy are confined",
 		needs: []string{srcPgha}, dataOnly: true,
 		Impact: "A compromised service must not give access to the whole host.",
-		Remedy: "The services are confined when they start: pgha restart --rolling. pgha help sandbox lists the kernel requirements.",
+		Remedy: "The services are confined when they start: pgha restart --rolling. pgha help sandbox says what the kernel needs.",
 		node:   decideConfinement,
 	},
 	{
@@ -208,7 +208,7 @@ var systemChecks = []Check{
 	{
 		ID: "leftovers", Group: "system", Subject: "old data directories", needs: []string{srcFiles},
 		Impact: "Old data takes space. After an asynchronous or forced failover it may be the only copy of lost commits: see pgha events.",
-		Remedy: "Read any lost commits before you delete the directories: pgha help reinit.",
+		Remedy: "Read any lost commits before you delete the directories: pgha help kept-data.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if len(f.Files.Aside) == 0 {
 				return verdict{}

@@ -150,7 +150,7 @@ var clusterCases = []checkCase{
 		n2.Pgha.Report.Problems = []string{"etcd data: the data differs: that of n2 is not that of n1: start w"}
 	}, Warning, "that of n2 is not that of n1", "start w"},
 	{"gate", "shut", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Report.Gate.Open = false },
-		Critical, "primary n1 is closed", "pgha help status"},
+		Critical, "primary n1 is closed", "pgha help no-primary"},
 	{"gate", "open elsewhere", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.OpenAs = string(gate.ModeOwner) },
 		Critical, "not the primary", "systemctl stop pgha"},
 	{"gate", "the primary is unknown here", func(o *Observation, _, _ *Facts) { o.Status.Leader, o.Status.Health = "", api.Unknown },

@@ -3,8 +3,6 @@ package doctor
 import (
 	"strings"
 
-	"github.com/charmbracelet/x/ansi"
-
 	"pgha/internal/ui/prose"
 )
 
@@ -14,21 +12,13 @@ type Width int
 // indent begins the further lines of a text, and commandIndent the line of a command.
 const indent, commandIndent = "     ", "       "
 
-// wrap returns the lines of a text after a prefix. Unlike [ansi.Wrap], it breaks neither a path nor a flag, which must survive copying.
+// wrap returns the lines of a text after a prefix.
 func (w Width) wrap(prefix, text string) string {
 	if w == 0 {
 		return prefix + text + "\n"
 	}
-	lines, line, separator := "", prefix, ""
-	for word := range strings.FieldsSeq(text) {
-		if separator != "" && ansi.StringWidth(line+separator+word) > int(w) {
-			lines += line + "\n"
-			line, separator = indent, ""
-		}
-		line += separator + word
-		separator = " "
-	}
-	return lines + line + "\n"
+	words := []prose.Span{{Text: strings.Join(strings.Fields(text), " ")}}
+	return strings.Join(prose.WrapWithIndent(prefix, indent, words, int(w)), "\n") + "\n"
 }
 
 // Advice returns the lines of a text after a prefix. On a terminal, each command in the text has a line of its own, and is never broken.

@@ -12,7 +12,12 @@ const commandIndent = "  "
 // Wrap breaks a sentence at its spaces into lines of width columns. The first line begins with prefix, and the others are indented to
 // match. A command that the sentence offers stands alone on its line, and is left for the terminal to break, so that it can be pasted.
 func Wrap(prefix string, spans []Span, width int) []string {
-	p := paragraph{width: width, indent: strings.Repeat(" ", ansi.StringWidth(prefix)), line: prefix}
+	return WrapWithIndent(prefix, strings.Repeat(" ", ansi.StringWidth(prefix)), spans, width)
+}
+
+// WrapWithIndent is [Wrap] with another indentation of the further lines.
+func WrapWithIndent(prefix, indent string, spans []Span, width int) []string {
+	p := paragraph{width: width, indent: indent, line: prefix}
 	spans = offerLastAside(joinPipelines(joinSequences(spans)))
 	for i, span := range spans {
 		switch {

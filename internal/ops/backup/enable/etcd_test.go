@@ -109,3 +109,33 @@ func TestKeyChangeWithoutPrimary(t *testing.T) {
 		}
 	}
 }
+
+// An operator's pgha backup on can overlap the start of the default backups, but must not overwrite another operator's change.
+func TestChangeAfterConcurrentChange(t *testing.T) {
+	n, b := newNodeWithEtcd(t, config.State{ClusterID: "ID"})
+	requested := settings.Stored{On: true, Settings: settings.Settings{Store: "file:///srv/store"}}
+	compute := func() (c change, err error) {
+		c.before, c.rev, err = b.settings.Fetch(t.Context())
+		c.next = requested
+		return c, err
+	}
+	for _, tc := range []struct {
+		concurrent settings.Stored
+		refusal    string
+		wantStore  string
+	}{
+		{settings.Stored{On: true, Default: true, Disks: [settings.LocalRepoCount]string{n.Config.Name, "n2"}}, "", "file:///srv/store"},
+		{settings.Stored{On: true, Settings: settings.Settings{Store: "file:///srv/other"}}, "changed concurrently", "file:///srv/other"},
+		{settings.Stored{}, "changed concurrently", ""},
+	} {
+		outdated, err := compute()
+		must.Succeed(t, err)
+		must.Succeed(t, b.settings.Put(t.Context(), tc.concurrent, outdated.rev))
+		_, err = b.store(t.Context(), outdated, compute)
+		errtest.Check(t, fmt.Sprintf("%+v", tc.concurrent), err, tc.refusal)
+		stored, _, err := b.settings.Fetch(t.Context())
+		if err != nil || stored.Settings.Store != tc.wantStore {
+			t.Errorf("after %+v the repository is %q (%v), want %q", tc.concurrent, stored.Settings.Store, err, tc.wantStore)
+		}
+	}
+}

@@ -75,14 +75,14 @@ func (e *Enabler) Enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 		return e.replaceKey(ctx, n, r, c)
 	}
 	if !c.unchanged {
-		before, _ := e.settings.Get()
-		if err := e.settings.Put(ctx, c.next, c.rev); err != nil {
+		c, err = e.store(ctx, c, func() (change, error) { return e.preflight(ctx, n, req) })
+		if err != nil {
 			return out, err
 		}
 		n.Event(api.EventConfig, "", r.Actor(), "backups are on, %s", c.next.DescribeLocation())
-		if before.UsesLocalRepos() && !c.next.UsesLocalRepos() {
+		if c.before.UsesLocalRepos() && !c.next.UsesLocalRepos() {
 			r.Report("the backups on the disks of %s are kept: once the new backups go back far enough, delete %s there",
-				strings.Join(before.RepoNodes(), " and "), repository.LocalDir(n))
+				strings.Join(c.before.RepoNodes(), " and "), repository.LocalDir(n))
 		}
 	}
 	r.IfAborted("backups are on, and unarchived WAL accumulates on the disk: repeat the command, or revert with pgha backup off")
@@ -98,6 +98,23 @@ func (e *Enabler) Enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 		return out, err
 	}
 	return e.takeFirstBackups(ctx, n, r, c)
+}
+
+// store saves the new settings, and returns the change that it has saved. In a new cluster, the default backups can start while an
+// operator's command runs. That is no conflict: recompute then works the change out again, from their settings.
+func (e *Enabler) store(ctx context.Context, c change, recompute func() (change, error)) (change, error) {
+	putErr := e.settings.Put(ctx, c.next, c.rev)
+	if !errors.Is(putErr, cluster.ErrConflict) {
+		return c, putErr
+	}
+	c, err := recompute()
+	if err != nil {
+		return c, err
+	}
+	if !c.followsDefaultBackups() {
+		return c, putErr
+	}
+	return c, e.settings.Put(ctx, c.next, c.rev)
 }
 
 // replaceKey stores a new access key while no primary is serving. It takes no backup, and returns the last one.

@@ -28,6 +28,9 @@ type change struct {
 	others       []cluster.Member // the other data nodes
 }
 
+// followsDefaultBackups reports whether the change starts from the backups that pgha has turned on by itself.
+func (c change) followsDefaultBackups() bool { return c.before.On && c.before.Default }
+
 // decideChangeAllowed refuses a change of the backup settings while a restore overwrites the database. The restore needs the
 // repository to resume or roll back.
 func decideChangeAllowed(w node.World) error {
@@ -116,9 +119,8 @@ func (e *Enabler) preflightAndProbe(ctx context.Context, n *node.Node, r *ops.Ru
 	}
 	// The test can take hours, during which the primary may change or a restore may start.
 	c, err := e.preflight(ctx, n, req)
-	automatic := c.before.On && c.before.Default // the default backups may have started meanwhile
 	hasChanged := c.before.On != tested.before.On || c.before.Settings != tested.before.Settings
-	if err == nil && hasChanged && !automatic {
+	if err == nil && hasChanged && !c.followsDefaultBackups() {
 		err = cluster.Errorf(cluster.CodeConflict, "the backup settings were changed during the test: check pgha backup, then repeat")
 	}
 	return c, err
