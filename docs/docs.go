@@ -2,17 +2,16 @@
 package docs
 
 import (
-	"cmp"
 	"embed"
+	"io/fs"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 )
 
-//go:embed *.md runbooks/*.md
+//go:embed manual.md start/*.md incidents/*.md guides/*.md reference/*.md design/*.md
 var pages embed.FS
 
 //go:embed aliases.txt
@@ -31,144 +30,118 @@ var aliases = sync.OnceValue(func() map[string]string {
 	return targets
 })
 
-// Topics lists the page names that Find accepts.
-func Topics() []string {
-	var out []string
-	for _, file := range pagePaths() {
-		out = append(out, strings.TrimSuffix(path.Base(file), ".md"))
-	}
-	return out
+// Part is a directory of the manual. Each is written for other readers.
+type Part struct {
+	Title string
+	dir   string
 }
+
+// The design pages are for reviewers. They stay in the binary because released topics lead there.
+const designDir = "design"
+
+// Parts lists the parts that users read.
+var Parts = []Part{{"Start", "start"}, {"Incidents", "incidents"}, {"Guides", "guides"}, {"Reference", "reference"}}
+
+// Topics returns the names of the part's pages.
+func (p Part) Topics() []string { return pageNames(pathsIn(p.dir)) }
+
+// Topics returns the names of all pages.
+func Topics() []string { return pageNames(pagePaths()) }
+
+func pageNames(files []string) (names []string) {
+	for _, file := range files {
+		names = append(names, pageName(file))
+	}
+	return names
+}
+
+func pageName(file string) string { return strings.TrimSuffix(path.Base(file), ".md") }
+
+func pathsIn(dir string) []string {
+	files, _ := fs.Glob(pages, path.Join(dir, "*.md")) // the pattern is valid
+	return files
+}
+
+// pagePaths returns the paths of all pages, in the order in which a section's name is looked up.
+var pagePaths = sync.OnceValue(func() (files []string) {
+	for _, part := range Parts {
+		files = append(files, pathsIn(part.dir)...)
+	}
+	return slices.Concat(files, pathsIn("."), pathsIn(designDir))
+})
 
 // HasTopic reports whether name is a page or an alias.
 func HasTopic(name string) bool { return aliases()[name] != "" || slices.Contains(Topics(), name) }
 
-// pagePaths returns the paths of all pages, runbooks last.
-func pagePaths() []string {
-	var out []string
-	for _, dir := range []string{".", "runbooks"} {
-		entries, _ := pages.ReadDir(dir) // embedded; cannot fail
-		for _, e := range entries {
-			if !e.IsDir() {
-				out = append(out, path.Join(dir, e.Name()))
-			}
-		}
-	}
-	return out
-}
-
-// Title returns a page's first line.
+// Title returns the first heading of a page or section.
 func Title(topic string) string {
 	title, _, _ := strings.Cut(Find(topic), "\n")
 	return strings.TrimLeft(title, "# ")
 }
 
-// Find returns a page or section as text, or "" if there is none. topic is a page's path or name with an optional "#SECTION",
-// a section's name, or an entry of aliases.txt. Case does not matter.
+// Find returns a page or section as Markdown without links, or "" if there is none. topic is a page's path or name with an optional
+// "#SECTION", a section's name, or an entry of aliases.txt. Case does not matter.
 func Find(topic string) string {
-	name, anchor, _ := strings.Cut(strings.ToLower(topic), "#")
-	if name == "" {
-		return ""
-	}
-	name = strings.TrimSuffix(path.Base(name), ".md")
-	if target := aliases()[strings.TrimSuffix(name+"#"+anchor, "#")]; target != "" {
-		return Find(target)
-	}
-	for _, file := range pagePaths() {
-		if strings.EqualFold(name+".md", path.Base(file)) {
-			return renderSection(file, anchor)
-		}
-	}
-	if anchor == "" {
-		return findSection(name)
-	}
-	if page := aliases()[name]; page != "" { // the page was renamed or split
-		return cmp.Or(Find(page+"#"+anchor), Find(anchor), Find(page))
+	if at, found := locate(topic); found {
+		return renderSection(at.file, at.anchor)
 	}
 	return ""
 }
 
-// findSection returns the first section of any page that has, or formerly had, the anchor.
-func findSection(anchor string) string {
+// PageOf returns the name of the page to which [Find] leads, or "".
+func PageOf(topic string) string {
+	if at, found := locate(topic); found {
+		return pageName(at.file)
+	}
+	return ""
+}
+
+// location is a page, or with an anchor one of its sections.
+type location struct{ file, anchor string }
+
+func (l location) exists() bool {
+	return l.anchor == "" || slices.ContainsFunc(readSections(l.file), func(s section) bool { return s.anchor == l.anchor })
+}
+
+func locate(topic string) (at location, found bool) {
+	name, anchor, _ := strings.Cut(strings.ToLower(topic), "#")
+	if name == "" {
+		return at, false
+	}
+	name = pageName(name)
+	if target := aliases()[strings.TrimSuffix(name+"#"+anchor, "#")]; target != "" {
+		return locate(target)
+	}
 	for _, file := range pagePaths() {
-		if text := renderSection(file, anchor); text != "" {
-			return text
+		if strings.EqualFold(name, pageName(file)) {
+			at = location{file, anchor}
+			return at, at.exists()
+		}
+	}
+	if anchor == "" {
+		return locateSection(name)
+	}
+	if page := aliases()[name]; page != "" { // the page was renamed or split
+		for _, candidate := range []string{page + "#" + anchor, anchor, page} {
+			if at, found = locate(candidate); found {
+				break
+			}
+		}
+	}
+	return at, found
+}
+
+// locateSection finds the first section of any page that has, or formerly had, the anchor.
+func locateSection(anchor string) (at location, found bool) {
+	for _, file := range pagePaths() {
+		if at = (location{file, anchor}); at.exists() {
+			return at, true
 		}
 	}
 	for _, alias := range slices.Sorted(maps.Keys(aliases())) {
 		if strings.HasSuffix(alias, "#"+anchor) {
-			return Find(alias)
+			return locate(alias)
 		}
 	}
-	return ""
-}
-
-// section is a heading with the text up to the next heading of any level.
-type section struct {
-	level               int
-	title, anchor, text string
-}
-
-var notInAnchors = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
-
-// readSections splits a page at its headings.
-func readSections(file string) []section {
-	data, _ := pages.ReadFile(file) // listed by pagePaths; cannot fail
-	var sections []section
-	inCode := false
-	for line := range strings.Lines(string(data)) {
-		if strings.HasPrefix(line, "```") {
-			inCode = !inCode
-		}
-		if level := len(line) - len(strings.TrimLeft(line, "#")); level > 0 && !inCode || sections == nil {
-			title := strings.TrimSpace(line[level:])
-			anchor := strings.ReplaceAll(notInAnchors.ReplaceAllString(strings.ToLower(title), ""), " ", "-")
-			sections = append(sections, section{level: level, title: title, anchor: anchor})
-		}
-		sections[len(sections)-1].text += line
-	}
-	return sections
-}
-
-// renderSection returns a section with its subsections, or the entire page if anchor is empty.
-func renderSection(file, anchor string) string {
-	sections := readSections(file)
-	first := slices.IndexFunc(sections, func(s section) bool { return anchor == "" || s.anchor == anchor })
-	if first < 0 {
-		return ""
-	}
-	text := sections[first].text
-	for _, s := range sections[first+1:] {
-		if anchor != "" && s.level <= sections[first].level {
-			break
-		}
-		text += s.text
-	}
-	return linkPattern.ReplaceAllStringFunc(text, func(l string) string { return renderLink(file, l) })
-}
-
-var linkPattern = regexp.MustCompile(`\[([^\]]+)\]\(([^)\s]+)\)`)
-
-// renderLink rewrites a Markdown link for display in a terminal.
-func renderLink(file, l string) string {
-	m := linkPattern.FindStringSubmatch(l)
-	text, target := m[1], m[2]
-	if strings.Contains(target, "://") {
-		return text + " (" + target + ")"
-	}
-	to, section, _ := strings.Cut(target, "#")
-	if to = path.Join(path.Dir(file), to); strings.HasPrefix(target, "#") {
-		to = file
-	}
-	if !slices.Contains(pagePaths(), to) {
-		return text
-	}
-	if section != "" {
-		to += "#" + section
-	}
-	to = "pgha help " + strings.TrimPrefix(to, "runbooks/")
-	if strings.HasSuffix(text, ".md") {
-		return to
-	}
-	return text + " (" + to + ")"
+	return at, false
 }

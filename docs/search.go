@@ -8,44 +8,41 @@ import (
 	"unicode"
 )
 
-// Match is a section that contains all words of a search.
+// Match is the section of a page that best matches a search.
 type Match struct {
-	Topic   string // an argument for Find
-	Excerpt string
-	score   int
+	Topic string // an argument for Find
+	Title string // of the page, and of the section if that is not the page's beginning
+	score int
 }
 
+// The weights of a search. A word in a section's text counts as 1, for at most maxRepeats occurrences.
 const (
-	titleWeight  = 10 // a word in the heading counts as this many in the text
-	phraseWeight = 20 // likewise for all words in the given order
-	excerptWords = 16
+	maxRepeats      = 3
+	headingWeight   = 6  // a word in the section's heading
+	pageTitleWeight = 6  // a word in the page's title
+	phraseWeight    = 12 // two words that follow each other, as in the search
+	incidentWeight  = 8  // someone who searches on a host is most likely in an incident
 )
 
-// Search returns the sections that contain all words, best first. It ignores case, punctuation and a plural s.
+// A pasted error has words of its own, such as a user's name. So a section may lack one of this many words.
+const wordsPerMissing = 3
+
+// fillerWords say nothing about the subject of a question.
+var fillerWords = strings.Fields("a an are be can do does for has have how i in is it my of on our the to was what why")
+
+// Search returns the pages that have a section with all or most of the words, best first. It ignores case, punctuation, filler words
+// and the usual endings. Design pages count only if no other page matches.
 func Search(words []string) []Match {
-	phrase := normalize(strings.Join(words, " "))
-	terms := strings.Fields(phrase)
+	terms := strings.Fields(normalize(strings.Join(words, " ")))
 	if len(terms) == 0 {
 		return nil
 	}
 	var matches []Match
 	for _, file := range pagePaths() {
-		for i, s := range readSections(file) {
-			plain := linkPattern.ReplaceAllString(s.text, "$1")
-			text, title := normalize(plain), normalize(s.title)
-			if slices.ContainsFunc(terms, func(term string) bool { return !strings.Contains(text, " "+term+" ") }) {
-				continue
-			}
-			m := Match{Topic: path.Base(file), Excerpt: excerpt(plain, terms[0])}
-			if i > 0 {
-				m.Topic += "#" + s.anchor
-			}
-			if strings.Contains(text, phrase) {
-				m.score = phraseWeight
-			}
-			for _, term := range terms {
-				m.score += strings.Count(text, " "+term+" ") + titleWeight*strings.Count(title, " "+term+" ")
-			}
+		if path.Dir(file) == designDir && len(matches) > 0 {
+			break
+		}
+		if m := searchPage(file, terms); m.score > 0 {
 			matches = append(matches, m)
 		}
 	}
@@ -53,16 +50,72 @@ func Search(words []string) []Match {
 	return matches
 }
 
-// normalize returns the words of text in lower case and without a final s, with a space on both sides of each.
-func normalize(text string) string {
-	words := strings.FieldsFunc(strings.ToLower(text), func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '_' })
-	return strings.ReplaceAll(" "+strings.Join(words, " ")+" ", "s ", " ")
+// searchPage returns the page's best section.
+func searchPage(file string, terms []string) Match {
+	sections := readSections(file)
+	pageTitle := sections[0].title
+	best := Match{Topic: pageName(file), Title: pageTitle, score: scoreSection(pageTitle, sections[0], terms)}
+	for _, s := range sections[1:] {
+		if score := scoreSection(pageTitle, s, terms); score > best.score {
+			best = Match{Topic: pageName(file) + "#" + s.anchor, Title: pageTitle + ": " + s.title, score: score}
+		}
+	}
+	if best.score > 0 && path.Dir(file) == "incidents" {
+		best.score += incidentWeight
+	}
+	return best
 }
 
-// excerpt returns the words around the first occurrence of a normalized term.
-func excerpt(text, term string) string {
-	words := strings.Fields(strings.TrimLeft(text, "#"))
-	at := slices.IndexFunc(words, func(word string) bool { return strings.Contains(normalize(word), " "+term+" ") })
-	from := max(0, at-excerptWords/3)
-	return "... " + strings.Join(words[from:min(len(words), from+excerptWords)], " ") + " ..."
+// scoreSection looks for the terms in the section and in the title of its page. It returns 0 if too many are missing.
+func scoreSection(pageTitle string, s section, terms []string) (score int) {
+	text, heading, title := normalize(linkPattern.ReplaceAllString(s.text, "$1")), normalize(s.title), normalize(pageTitle)
+	missing, inHeading := 0, 0
+	for i, term := range terms {
+		word := " " + term + " "
+		points := min(strings.Count(text, word), maxRepeats)
+		if strings.Contains(title, word) {
+			points += pageTitleWeight
+		}
+		if i > 0 && strings.Contains(text, " "+terms[i-1]+word) {
+			points += phraseWeight
+		}
+		if strings.Contains(heading, word) {
+			inHeading++
+		}
+		if points == 0 {
+			missing++
+		}
+		score += points
+	}
+	if missing > len(terms)/wordsPerMissing {
+		return 0
+	}
+	// A heading counts up to three times as much if it says nothing else.
+	return score + headingWeight*inHeading + 2*headingWeight*inHeading/max(len(strings.Fields(heading)), 1)
+}
+
+// normalize returns the stems of the words that are not filler words, in lower case, with a space on both sides of each.
+func normalize(text string) string {
+	isSeparator := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '_' }
+	var stems strings.Builder
+	for word := range strings.FieldsFuncSeq(strings.ToLower(text), isSeparator) {
+		if !slices.Contains(fillerWords, word) {
+			stems.WriteString(" " + stem(word))
+		}
+	}
+	return stems.String() + " "
+}
+
+// stem makes "expire", "expires", "expired" and "expiring" the same word, and likewise "drop" and "dropped".
+func stem(word string) string {
+	const minStem = 3
+	for _, ending := range []string{"s", "ing", "ion", "ed", "e"} {
+		if short, found := strings.CutSuffix(word, ending); found && len(short) >= minStem {
+			word = short
+		}
+	}
+	if last := len(word) - 1; last >= minStem && word[last] == word[last-1] {
+		return word[:last]
+	}
+	return word
 }

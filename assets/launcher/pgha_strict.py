@@ -2,7 +2,7 @@
 
 Commits then wait, unless Patroni picks a standby. So the record names the last standbys and every member that Patroni may
 pick, and it is written before Patroni picks one. It holds only for the revision of the dynamic configuration that it names,
-because the next revision may turn strict mode off. docs/fencing.md has the proof, and patroni.SyncState the reader.
+because the next revision may turn strict mode off. docs/design/fencing.md has the proof, and patroni.SyncState the reader.
 """
 import json
 import logging

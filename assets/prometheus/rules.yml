@@ -51,7 +51,7 @@ groups:
           action: >-
             `pgha doctor` on any node shows the cause and the remedy. First start any hosts that are down. If the last primary is
             permanently lost: `pgha failover`. A restore or a major upgrade of PostgreSQL blocks clients on purpose: see `pgha status`.
-          runbook: docs/runbooks/switchover.md#no-primary-manual-failover
+          runbook: docs/incidents/no-primary.md
 
       # Two nodes are scraped up to one interval apart, so that a failover can look
       # like this for one sample.
@@ -68,7 +68,7 @@ groups:
           action: >-
             Run `pgha status` on each node, and keep the primary with the highest timeline (TL). Power off every other primary immediately,
             and keep its disk: its writes must be merged manually.
-          runbook: docs/status.md#fencing-and-the-write-lease
+          runbook: docs/incidents/two-primaries.md
 
       - alert: PghaGateShut
         expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code="gate_shut"}
@@ -81,7 +81,7 @@ groups:
             primary is fenced when it cannot renew its write lease with a quorum.
           data: "No. A fenced primary acknowledges no commits."
           action: "`pgha status` shows the reason for the fencing. If quorum is lost, start the nodes that it lists."
-          runbook: docs/status.md#when-the-primary-stays-fenced
+          runbook: docs/incidents/no-primary.md#when-the-primary-stays-fenced
 
       # The write lease is renewed every 0.5 s, so 80% of it remains on average. Below 50%, some
       # renewals are late.
@@ -100,7 +100,7 @@ groups:
           action: >-
             Check `pgha logs etcd` for slow disks and lost peers. If the hosts cannot be made faster, use longer timeouts:
             `pgha doctor` names the next timing profile.
-          runbook: docs/requirements.md#timing-profiles-and-network-latency
+          runbook: docs/reference/requirements.md#the-write-lease-is-renewed-late
 
       # A reboot, or cloning a small database, takes under ten minutes. Suppressed while all
       # replicas are in maintenance, but not by maintenance of another node.
@@ -123,7 +123,7 @@ groups:
           action: >-
             `pgha status` shows the replica's state. If its host is down, start it. If PostgreSQL is down: `pgha logs postgres` there. If
             the replica cannot catch up: `pgha reinit NODE`. If the host is permanently lost: `pgha member replace NODE`.
-          runbook: docs/runbooks/replace-a-vm.md
+          runbook: docs/incidents/degraded.md#no-replica-is-in-sync
 
       # A returning replica needs time to catch up.
       - alert: PghaPromiseBroken
@@ -138,7 +138,7 @@ groups:
           data: "Yes: if the primary is lost, so are the commits that the replica has not received."
           action: >-
             `pgha status` shows the replica's lag. If it shrinks, wait. If not: `pgha logs postgres` on the replica, then `pgha reinit NODE`.
-          runbook: docs/runbooks/reinit.md
+          runbook: docs/incidents/degraded.md#no-replica-is-in-sync
 
       # Set manually, bypassing pgha config, which rejects it.
       - alert: PghaSettingLosesCommits
@@ -152,7 +152,7 @@ groups:
             loss.
           data: "Yes: a node failure or a power cut loses acknowledged commits."
           action: "`pgha status` shows the setting and the command that reverts it."
-          runbook: docs/status.md
+          runbook: docs/incidents/degraded.md#a-setting-allows-commits-to-be-lost
 
       # May be intentional: a repeatable bulk load need not wait for the standby.
       - alert: PghaRoleLosesCommits
@@ -164,7 +164,7 @@ groups:
           description: "A role or database overrides synchronous_commit, so its commits do not wait for a second node."
           data: "Only the commits of those roles and databases."
           action: "`pgha status` lists them, with the command that reverts the setting. If the setting is intended, silence this alert."
-          runbook: docs/status.md
+          runbook: docs/incidents/degraded.md#a-setting-allows-commits-to-be-lost
 
       # Covers causes without their own alert, such as a missing witness. Other alerts take
       # precedence.
@@ -180,7 +180,7 @@ groups:
           description: "At least one node is a single point of failure."
           data: "Only if that node is permanently lost."
           action: "`pgha status` shows the node, the cause and the remedy. If the cluster has no witness: `pgha token create --witness`."
-          runbook: docs/status.md
+          runbook: docs/incidents/degraded.md
 
       - alert: PghaFailover
         expr: max by (cluster) (increase(pgha_failovers_total{kind="failover"}[15m])) > 0
@@ -192,7 +192,7 @@ groups:
             cause.
           data: "No, with synchronous replication. With --async, commits that had not reached the replica are lost."
           action: "`pgha events --since 1h` shows what happened, and `pgha status` shows whether the old primary has rejoined as a replica."
-          runbook: docs/failures.md
+          runbook: docs/incidents/after-failover.md
 
       # Long enough for planned work, short enough not to be forgotten over night.
       - alert: PghaPausedForLong
@@ -204,7 +204,7 @@ groups:
           description: "An operator paused automatic failover. If the primary fails, no replica is promoted."
           data: "No."
           action: "`pgha events --since 1d` shows who paused it and when. When the work is done: `pgha resume`."
-          runbook: docs/runbooks/switchover.md#pause-automatic-failover
+          runbook: docs/incidents/degraded.md#automatic-failover-is-paused
 
       - alert: PghaMaintenanceForLong
         expr: max by (cluster, node) (pgha:conditions:active{code="maintenance"})
@@ -216,7 +216,7 @@ groups:
             A node in maintenance is not promoted, and commits do not wait for it. Alerts about a missing replica are suppressed meanwhile.
           data: "Yes, with two data nodes: every commit is on the primary alone until the node is back in sync."
           action: "When the work is done: `pgha maintenance leave {{ $labels.node }}`."
-          runbook: docs/runbooks/maintenance.md
+          runbook: docs/incidents/degraded.md#a-node-is-in-maintenance
 
   - name: pgha-nodes
     rules:
@@ -235,7 +235,7 @@ groups:
           action: >-
             Start the host if it is down. Otherwise run `pgha status` there, which names the cause and the remedy. If the
             host is permanently lost: `pgha member replace {{ $labels.member }}`.
-          runbook: docs/runbooks/replace-a-vm.md
+          runbook: docs/incidents/degraded.md#a-host-does-not-answer
 
       # All targets are down: either the cluster is, or Prometheus cannot reach it.
       - alert: PghaClusterSilent
@@ -251,7 +251,7 @@ groups:
           action: >-
             Run `pgha status` on any node. If it reports HEALTHY, check the targets' errors in Prometheus (Status, Targets). Replace a
             rejected credential with `pgha monitoring export DIR`.
-          runbook: docs/monitoring.md#missing-metrics
+          runbook: docs/guides/monitoring.md#missing-metrics
 
       - alert: PghaNotScraped
         expr: absent(up{job="pgha"})
@@ -262,7 +262,7 @@ groups:
           description: "These rules are loaded, but no target has the label job=pgha: no cluster is monitored."
           data: "Unknown."
           action: "`pgha monitoring export DIR` on a data node writes the scrape configuration; put it into prometheus.yml."
-          runbook: docs/monitoring.md
+          runbook: docs/guides/monitoring.md#setup
 
       - alert: PghaNodeNotScraped
         expr: |
@@ -279,7 +279,7 @@ groups:
           action: >-
             Run `pgha monitoring export DIR` and replace the old files. If the node is already a target, check `pgha firewall show` there,
             and the target's error in Prometheus.
-          runbook: docs/monitoring.md#missing-metrics
+          runbook: docs/guides/monitoring.md#missing-metrics
 
       # Below 5% free, pgha considers a disk nearly full and switches over to a node with more free
       # space.
@@ -298,7 +298,7 @@ groups:
             {{ end }}{{ end }}`pgha doctor` lists other files that can be deleted. Or enlarge the disk. Never delete files in pg_wal
             manually. For retained WAL, see the alerts PghaSlotRetainsWal and PghaArchivingFails. If this node is the primary and the
             replica has free space: `pgha switchover`.
-          runbook: docs/failures.md
+          runbook: docs/incidents/full-disk.md#free-some-space
 
       # Ignores mostly empty disks, because a new database grows fast at first.
       - alert: PghaDiskWillFill
@@ -313,7 +313,7 @@ groups:
           data: "No."
           action: >-
             Check in the dashboard what is growing: WAL (a slot or failing archiving), temporary files or the databases. Enlarge the disk.
-          runbook: docs/monitoring.md#the-dashboard
+          runbook: docs/incidents/full-disk.md#free-some-space
 
       # A wrong clock is also a critical condition.
       - alert: PghaClockOffset
@@ -325,7 +325,7 @@ groups:
           description: "Fencing does not depend on the wall clock, but backups, restores, certificates and join tokens do."
           data: "No."
           action: "On {{ $labels.node }}: `timedatectl`. Install chrony if no time service runs."
-          runbook: docs/failures.md#clocks
+          runbook: docs/incidents/wrong-clock.md
 
       # Certificates are valid for 90 days and are renewed with 30 left.
       - alert: PghaCertificateExpires
@@ -337,7 +337,7 @@ groups:
           description: "Automatic renewal has not happened. Once the certificate expires, the other nodes and clients reject this node."
           data: "No."
           action: "`pgha cert renew {{ $labels.node }}` shows why the renewal fails. Renew the certificate `server` with `pgha cert install`."
-          runbook: docs/runbooks/rotate.md#certificates
+          runbook: docs/guides/rotate.md#certificates
 
       # Certificates expire with their CA, so no other alert fires early enough.
       - alert: PghaCAExpires
@@ -349,7 +349,7 @@ groups:
           description: "Once the CA expires, the nodes reject each other, clients reject the nodes, and the CA can no longer be rotated."
           data: "No."
           action: "Run `pgha rotate ca`. Its three steps do not interrupt sessions."
-          runbook: docs/runbooks/rotate.md#rotate-the-certificate-authority
+          runbook: docs/guides/rotate.md#rotate-the-certificate-authority
 
       # pgha restores its table immediately, so drift persists only if that fails.
       - alert: PghaFirewallDrift
@@ -365,7 +365,7 @@ groups:
           action: >-
             `pgha firewall show --node {{ $labels.node }}` shows the difference and any other firewalls; `pgha logs pgha` shows why the
             rules cannot be applied.
-          runbook: docs/runbooks/firewall.md
+          runbook: docs/guides/firewall.md#firewall-drift
 
       # A trial lasts 60 s unless it was given longer, an hour at most.
       - alert: PghaFirewallUnconfirmed
@@ -377,7 +377,7 @@ groups:
           description: "The change is rolled back automatically unless it is confirmed in time."
           data: "No."
           action: "From a new connection: `pgha firewall confirm`. To roll the change back now: `pgha firewall cancel`."
-          runbook: docs/runbooks/firewall.md
+          runbook: docs/guides/firewall.md#the-trial
 
       # A single restart after a crash or an upgrade needs no attention.
       - alert: PghaChildRestarts
@@ -390,7 +390,7 @@ groups:
             this node; without Patroni, the node can neither follow a primary nor be promoted.
           data: "No."
           action: "On {{ $labels.node }}: `pgha logs {{ $labels.child }}` shows the last output of the process."
-          runbook: docs/troubleshooting.md#the-daemon
+          runbook: docs/incidents/broken-host.md#a-program-keeps-exiting
 
       - alert: PghaRestartPending
         expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code=~"packages_pending|settings_pending"}
@@ -404,7 +404,7 @@ groups:
           data: "No."
           action: >-
             `pgha status` shows what is pending. For packages: `pgha upgrade postgres`. For settings: `pgha restart --rolling --pending`.
-          runbook: docs/runbooks/restart.md
+          runbook: docs/guides/maintenance.md#restart-postgresql
 
   - name: pgha-etcd
     rules:
@@ -420,7 +420,7 @@ groups:
           action: >-
             `pgha status` lists the nodes that are down: start them. If they are permanently lost: `pgha recover quorum` on the surviving
             data node.
-          runbook: docs/runbooks/recover.md
+          runbook: docs/incidents/recover.md
 
       # A cluster of one voter has no margin by design: pgha status says so.
       - alert: PghaEtcdQuorumMargin
@@ -435,7 +435,7 @@ groups:
           description: "One of the nodes that vote is down. The loss of another one stops writes."
           data: "No."
           action: "`pgha status` shows which node is down. Start its host, or replace it: `pgha member replace NODE`."
-          runbook: docs/runbooks/replace-a-vm.md
+          runbook: docs/incidents/degraded.md#a-host-does-not-answer
 
       # The leader sends a heartbeat every 0.1 s. Writes that slow cause elections and missed write
       # lease renewals.
@@ -450,7 +450,7 @@ groups:
             This is the 99th percentile. Write lease renewals depend on these writes: if they take seconds, the primary is fenced.
           data: "No."
           action: "Check for other load on the disk of /var/lib/pgha, or use a faster disk. Until then, follow `pgha doctor`."
-          runbook: docs/requirements.md#disks
+          runbook: docs/reference/requirements.md#etcds-disk-is-slow
 
       - alert: PghaEtcdNearQuota
         expr: etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes > 0.8
@@ -463,7 +463,7 @@ groups:
             the primary is fenced.
           data: "No."
           action: "Run `pgha snapshot save` first; then check `pgha logs etcd` and `pgha events` for the source of the writes."
-          runbook: docs/status.md#problems-and-remedies
+          runbook: docs/incidents/degraded.md#etcd-is-nearly-full-or-has-raised-an-alarm
 
   - name: pgha-postgres
     rules:
@@ -480,7 +480,7 @@ groups:
           action: >-
             If `pgha status` shows "creating replica" or "starting", wait. Otherwise check `pgha logs postgres` and `pgha logs patroni` on
             {{ $labels.node }}.
-          runbook: docs/runbooks/reinit.md
+          runbook: docs/incidents/broken-host.md#postgresql-does-not-start
 
       # Clients connect through HAProxy, so PostgreSQL sees a data node's address.
       - alert: PghaClientsRefused
@@ -493,7 +493,7 @@ groups:
             A custom pg_hba.conf rule refuses all clients: `{{ $labels.rule }}`. PostgreSQL is healthy, and open sessions continue.
           data: "No."
           action: "Remove the rule, on any data node: `pgha config set 'hba-={{ $labels.rule }}'`."
-          runbook: docs/runbooks/settings.md
+          runbook: docs/incidents/cannot-connect.md#postgresql-refuses-all-clients
 
       - alert: PghaWritesBlocked
         expr: pgha_postgres_writes_blocked == 1
@@ -504,7 +504,7 @@ groups:
           description: "The primary is read-only, waits for a replica, or has run out of transaction IDs, connection slots or inodes."
           data: "No."
           action: "`pgha status` names the cause and the remedy."
-          runbook: docs/status.md#when-clients-cannot-commit
+          runbook: docs/incidents/writes-fail.md
 
       - alert: PghaWraparound
         expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code="wraparound",severity="warning"}
@@ -520,7 +520,7 @@ groups:
             `pgha psql -c "SELECT pid, age(backend_xmin), query FROM pg_stat_activity ORDER BY 2 DESC NULLS LAST LIMIT 5"`; also check
             pg_prepared_xacts and pg_replication_slots. Remove the blocker, then run `pgha psql -d DATABASE -c "VACUUM (FREEZE)"` in the
             oldest database.
-          runbook: docs/monitoring.md#transaction-id-wraparound
+          runbook: docs/incidents/wraparound.md
       - alert: PghaWraparoundNear
         expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code="wraparound",severity="critical"}
         for: 1m
@@ -534,7 +534,7 @@ groups:
             `pgha psql -c "SELECT pid, age(backend_xmin), query FROM pg_stat_activity ORDER BY 2 DESC NULLS LAST LIMIT 5"`; also check
             pg_prepared_xacts and pg_replication_slots. Remove the blocker, then run `pgha psql -d DATABASE -c "VACUUM (FREEZE)"` in the
             oldest database.
-          runbook: docs/monitoring.md#transaction-id-wraparound
+          runbook: docs/incidents/wraparound.md
 
       # PostgreSQL drops a slot's WAL at a third of the disk (max_slot_wal_keep_size),
       # and its replica must then be copied again.
@@ -554,7 +554,7 @@ groups:
             Reconnect the consumer. If it no longer exists:
             `pgha psql --node {{ $labels.node }} -c "SELECT pg_drop_replication_slot('{{ $labels.slot }}')"`. For slots of former members,
             see `pgha member list`.
-          runbook: docs/logical-replication.md#replication-slots-after-failover-and-restore
+          runbook: docs/incidents/full-disk.md#a-slot-keeps-too-much-wal
 
       - alert: PghaReplicaLags
         expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code=~"replay_stalled|replay_behind|replica_lagging"}
@@ -569,7 +569,7 @@ groups:
             Long queries on the replica delay replay:
             `pgha psql --node {{ $labels.node }} -c "SELECT pid, now() - xact_start, query FROM pg_stat_activity ORDER BY 2 DESC NULLS LAST LIMIT 5"`.
             Otherwise its disk or the network is too slow.
-          runbook: docs/monitoring.md#the-dashboard
+          runbook: docs/incidents/reinit.md
 
       - alert: PghaSiteLags
         expr: max by (cluster, member) (pgha:conditions:active{code="site_lagging"})
@@ -580,7 +580,7 @@ groups:
           description: "The replica is down, or the link between the sites is cut or too slow."
           data: "Yes, if the active site is lost: the commits that the replica lacks."
           action: "Check the link, and run `pgha doctor` on {{ $labels.member }}."
-          runbook: docs/status.md#sites
+          runbook: docs/incidents/degraded.md#the-remote-replica-lags
 
       - alert: PghaReplicaNotStreaming
         expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code=~"replica_not_streaming|replica_diverged"}
@@ -593,7 +593,7 @@ groups:
           action: >-
             Check `pgha logs postgres` on {{ $labels.node }}. If it shows "requested WAL segment has already been removed" or a diverged
             timeline: `pgha reinit {{ $labels.node }}`.
-          runbook: docs/runbooks/reinit.md
+          runbook: docs/incidents/reinit.md#the-replica-receives-no-wal
 
       # An acknowledged finding is a note.
       - alert: PghaConnectionsNearLimit
@@ -607,7 +607,7 @@ groups:
           action: >-
             `pgha psql -c "SELECT usename, state, count(*) FROM pg_stat_activity GROUP BY 1, 2 ORDER BY 3 DESC"` shows the connections by
             user. Use a connection pool, or `pgha config set postgresql.max_connections=N`, which needs a restart.
-          runbook: docs/runbooks/settings.md
+          runbook: docs/incidents/slow-application.md#too-many-connections
 
       - alert: PghaLongTransaction
         expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code="vacuum_held_back",severity!="note"}
@@ -619,7 +619,7 @@ groups:
             Tables bloat, because vacuum cannot remove rows that the transaction can still see. The transaction may also hold locks.
           data: "No."
           action: "`pgha status` names the holder and the remedy. Check with its owner first, because a session may be a dump."
-          runbook: docs/monitoring.md#the-dashboard
+          runbook: docs/incidents/slow-application.md#vacuum-is-held-back
 
       # A single failure is retried immediately. A replica retains its last failure as primary.
       # PghaArchiveBehind covers pgha's own backups.
@@ -637,7 +637,7 @@ groups:
             file.
           data: "Backups are at risk: commits in unarchived WAL cannot be restored."
           action: "`pgha logs postgres` on {{ $labels.node }} has the output of archive_command."
-          runbook: docs/runbooks/settings.md
+          runbook: docs/incidents/backups-fail.md#wal-is-not-archived
 
       - alert: PghaArchiveBehind
         expr: max by (cluster) (pgha:conditions:active{code="archiving_late"})
@@ -648,7 +648,7 @@ groups:
           description: "Unarchived WAL accumulates on the primary's disk. At 85 % disk usage, pgha deletes it to keep the database running."
           data: "Backups are at risk: if both data nodes are lost now, so are all unarchived commits."
           action: "`pgha backup` shows whether the repository is reachable; `pgha logs postgres` on the primary shows pgBackRest's errors."
-          runbook: docs/backups.md#check-the-backups
+          runbook: docs/incidents/backups-fail.md#wal-is-not-archived
 
       # The repository is checked hourly, and every 2 minutes while unreachable.
       - alert: PghaBackupStoreDown
@@ -660,7 +660,7 @@ groups:
           description: "Backups and restores are impossible until the repository is readable again."
           data: "Backups are at risk. The database is not."
           action: "`pgha backup` shows the cause, and `pgha doctor` the affected nodes."
-          runbook: docs/backups.md#check-the-backups
+          runbook: docs/incidents/backups-fail.md#the-repository-cannot-be-read-or-written
 
       # A token cannot be extended; create a new token with Azure's tools.
       - alert: PghaBackupKeyEnds
@@ -672,7 +672,7 @@ groups:
           description: "Once the key expires, WAL archiving and backups fail, and the primary's disk fills."
           data: "Not yet."
           action: "Create a new token, then run `pgha backup on STORE --key-file FILE` with the same repository."
-          runbook: docs/backups.md#check-the-backups
+          runbook: docs/incidents/backups-fail.md#the-access-key-expires-or-is-refused
 
       - alert: PghaBackupOld
         expr: max by (cluster) (pgha:conditions:active{code="backup_overdue"})
@@ -683,7 +683,7 @@ groups:
           description: "The older the last backup, the longer a restore takes, because it must replay all later WAL."
           data: "No, as long as WAL archiving works."
           action: "`pgha backup` shows why the last backup failed; `pgha backup now` starts a new one."
-          runbook: docs/backups.md#check-the-backups
+          runbook: docs/incidents/backups-fail.md#a-backup-is-overdue
 
       - alert: PghaBackupDiskFills
         expr: max by (cluster) (pgha:conditions:active{code="archiving_fills_disk"})
@@ -698,7 +698,7 @@ groups:
             Backups are at risk: you cannot restore to any time between the deleted WAL and the next full backup. The database is not at
             risk.
           action: "`pgha backup` shows the repository's error. Fix it, or enlarge the disk."
-          runbook: docs/backups.md#check-the-backups
+          runbook: docs/incidents/backups-fail.md#unarchived-wal-is-filling-the-disk
 
       # A gap is reported only after two checks.
       - alert: PghaBackupGap
@@ -710,7 +710,7 @@ groups:
           description: "Commits after the gap cannot be restored until the next full backup, which pgha starts automatically."
           data: "Backups are at risk. The database is not."
           action: "`pgha backup` lists the missing files and shows why no full backup has run; `pgha backup now --full` starts one."
-          runbook: docs/backups.md#check-the-backups
+          runbook: docs/incidents/backups-fail.md#wal-is-missing-in-the-repository
 
       # The check is retried automatically after a day.
       - alert: PghaRestoreCheckFailed
@@ -723,7 +723,7 @@ groups:
             Once a week, pgha restores the latest backup and WAL and reads all data. This check failed, so a real restore may fail too.
           data: "Backups are at risk. So is the database, if `pgha backup check` reports damage."
           action: "`pgha backup check` shows the cause and the remedy; `pgha backup check --now` repeats the check."
-          runbook: docs/runbooks/point-in-time-recovery.md#the-restore-check
+          runbook: docs/incidents/backups-fail.md#the-restore-check-has-failed
 
       # The check runs weekly, or daily after a failure.
       - alert: PghaRestoreCheckOld
@@ -735,7 +735,7 @@ groups:
           description: "The weekly restore check could not run. It needs a data node with enough free space for a temporary instance."
           data: "Unknown until a restore check passes."
           action: "`pgha backup check --now` shows what prevents the check."
-          runbook: docs/runbooks/point-in-time-recovery.md#the-restore-check
+          runbook: docs/incidents/backups-fail.md#the-restore-check-is-overdue
 
       - alert: PghaChecksumFailure
         expr: up{job="pgha"} and on (cluster, node) pgha:conditions:active{code="checksum_failures"}
@@ -746,7 +746,7 @@ groups:
           data: "Yes, on this node. The other data node has its own copy, which is probably intact."
           action: >-
             Repair the data from the intact node with `pgha recover data`. Then check the disk of {{ $labels.node }}.
-          runbook: docs/runbooks/damaged-data.md
+          runbook: docs/incidents/damaged-data.md#repair-the-damage
 
   - name: pgha-proxy
     rules:
@@ -762,7 +762,7 @@ groups:
           data: "No."
           action: >-
             Check with `pgha status` on {{ $labels.node }} whether the primary's host is reachable. Then read `pgha logs haproxy` there.
-          runbook: docs/failures.md
+          runbook: docs/incidents/cannot-connect.md#one-node-does-not-serve-clients
 
       - alert: PghaProxyDown
         expr: pgha_proxy_up == 0
@@ -773,7 +773,7 @@ groups:
           description: "Clients cannot connect through {{ $labels.node }}. Clients with both addresses use the other node."
           data: "No."
           action: "On {{ $labels.node }}: `pgha status`, then `pgha logs haproxy`."
-          runbook: docs/troubleshooting.md#the-daemon
+          runbook: docs/incidents/broken-host.md#a-program-keeps-exiting
 
       - alert: PghaProxySessionsNearLimit
         expr: pgha_proxy_sessions / (pgha_proxy_sessions_max > 0) > 0.85
@@ -784,7 +784,7 @@ groups:
           description: "At the limit, new clients wait until a session closes."
           data: "No."
           action: "Spread clients over both nodes, and use a connection pool."
-          runbook: docs/requirements.md#memory-and-connections
+          runbook: docs/incidents/cannot-connect.md#haproxy-is-near-its-limit-of-sessions
 
   # The two general alerts report each condition of "pgha status" that no alert above reports.
   - name: pgha-conditions
@@ -824,7 +824,7 @@ groups:
           description: "pgha reports a fault that needs action now. The runbook explains the code {{ $labels.code }}."
           data: "Possibly. `pgha status` says whether commits are at risk."
           action: "`pgha status` shows the cause and the remedy, and `pgha doctor` the details."
-          runbook: docs/conditions.md
+          runbook: docs/reference/conditions.md
 
       # A failed component retries, and many warnings end with the operation that caused them.
       - alert: PghaWarningCondition
@@ -838,4 +838,4 @@ groups:
           description: "pgha reports a problem that has not ended by itself. The runbook explains the code {{ $labels.code }}."
           data: "Usually not. `pgha status` says whether commits are at risk."
           action: "`pgha status` shows the cause and the remedy, and `pgha doctor` the details."
-          runbook: docs/conditions.md
+          runbook: docs/reference/conditions.md

@@ -3,17 +3,14 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/assets"
 	"pgha/docs"
 	"pgha/internal/model/config"
-	"pgha/internal/ui/doctor"
 )
 
 // UsageText holds a command's examples, so that the generated man page includes them too.
@@ -63,107 +60,13 @@ func simplifyHelp(commands []*cli.Command) {
 	}
 }
 
-// linkManualPages makes each command's help refer to the manual page of the same name, if any.
+// linkManualPages makes each command's help refer to the page that has the command's name as its name or alias, if any.
 func linkManualPages(commands []*cli.Command) {
 	for _, c := range commands {
 		if docs.HasTopic(c.Name) {
-			c.Description = strings.TrimSpace(c.Description + "\n\nMore: pgha help " + c.Name + ".md")
+			c.Description = strings.TrimSpace(c.Description + "\n\nMore: pgha help " + docs.PageOf(c.Name))
 		}
 	}
-}
-
-func helpCommand() *cli.Command {
-	return &cli.Command{
-		Name: "help", Aliases: []string{"h"}, ArgsUsage: "[TOPIC]", HideHelpCommand: true,
-		Usage: "explain a command, alert or check, or search the manual: pgha help topics lists the pages",
-		BashComplete: func(c *cli.Context) {
-			fmt.Fprintln(c.App.Writer, strings.Join(helpTopics(c.App), "\n"))
-		},
-		Action: func(c *cli.Context) error {
-			switch {
-			case !c.Args().Present():
-				return cli.ShowAppHelp(c)
-			case c.Args().First() == "topics":
-				return listTopics(c.App.Writer)
-			case isCommandPath(c.App.Commands, c.Args().Slice()):
-				return c.App.RunContext(c.Context, slices.Concat([]string{"pgha"}, c.Args().Slice(), []string{"--help"}))
-			}
-			return printTopic(c.App, strings.Fields(strings.Join(c.Args().Slice(), " ")))
-		},
-	}
-}
-
-// isCommandPath reports whether words name a visible command or subcommand.
-func isCommandPath(commands []*cli.Command, words []string) bool {
-	for _, w := range words {
-		i := slices.IndexFunc(commands, func(c *cli.Command) bool { return c.HasName(w) && !c.Hidden })
-		if i < 0 {
-			return false
-		}
-		commands = commands[i].Subcommands
-	}
-	return true
-}
-
-// printTopic prints the manual page, doctor check or alert runbook that the words name. Otherwise it searches the manual.
-func printTopic(app *cli.App, words []string) error {
-	topic := strings.Join(words, "-")
-	if len(topic) > maxTopicBytes {
-		return fmt.Errorf("the topic is longer than %d bytes: use fewer words", maxTopicBytes)
-	}
-	page := cmp.Or(docs.Find(topic), docs.Find(alertRunbooks()[topic]))
-	fmt.Fprint(app.Writer, page)
-	if check, err := doctor.Find(topic); err == nil {
-		if page != "" {
-			fmt.Fprint(app.Writer, "\n## The check in pgha doctor\n\n")
-		}
-		doctor.Explain(app.Writer, check)
-		return nil
-	}
-	if page != "" {
-		return nil
-	}
-	query := strings.Join(words, " ")
-	if matches := docs.Search(words); len(matches) > 0 {
-		fmt.Fprintf(app.Writer, "Best matches for %q in the manual:\n", query)
-		for _, m := range matches[:min(len(matches), maxSearchResults)] {
-			fmt.Fprintf(app.Writer, "\npgha help %s\n    %s\n", m.Topic, m.Excerpt)
-		}
-		return nil
-	}
-	if suggestion := suggestName(topic, helpTopics(app)); suggestion != "" {
-		return fmt.Errorf("no help on %q: did you mean pgha help %s?", query, suggestion)
-	}
-	return fmt.Errorf("no help on %q: pgha help topics lists the pages", query)
-}
-
-const (
-	maxTopicBytes    = 1000
-	maxSearchResults = 8
-)
-
-var alertRulePattern = regexp.MustCompile(`(?s)- alert: (\w+)\n.*?runbook: (\S+)`)
-
-// alertRunbooks returns each alert's runbook page by alert name.
-func alertRunbooks() map[string]string {
-	out := map[string]string{}
-	for _, m := range alertRulePattern.FindAllStringSubmatch(string(assets.PrometheusRules), -1) {
-		out[m[1]] = m[2]
-	}
-	return out
-}
-
-// helpTopics returns the names that pgha help accepts, except for page sections.
-func helpTopics(app *cli.App) []string {
-	out := slices.Concat([]string{"topics"}, visibleNames(app.Commands), docs.Topics())
-	for _, c := range doctor.Checks() {
-		out = append(out, c.ID)
-	}
-	for name := range alertRunbooks() {
-		out = append(out, name)
-	}
-	slices.Sort(out)
-	return slices.Compact(out)
 }
 
 func visibleNames(commands []*cli.Command) (names []string) {
@@ -173,15 +76,6 @@ func visibleNames(commands []*cli.Command) (names []string) {
 		}
 	}
 	return names
-}
-
-func listTopics(w io.Writer) error {
-	t := newTable(w)
-	for _, name := range docs.Topics() {
-		fmt.Fprintf(t, "%s.md\t%s\n", name, docs.Title(name))
-	}
-	fmt.Fprint(t, "\nA topic can also be a command, an alert, a doctor check, or words to search for.\n")
-	return t.Flush()
 }
 
 // suggestName returns the likely correction of input among names, or "".

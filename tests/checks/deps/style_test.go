@@ -151,12 +151,13 @@ var ownedIdioms = []struct {
 	allowed map[string]string // reasons by path
 }{
 	{regexp.MustCompile(`^exec\.Command(Context)?$`), "use internal/base/run", map[string]string{
-		"internal/base/run":       "the owner",
-		"supervisor":              "it manages its children itself",
-		"internal/lab":            "it starts hosts, and programs with the caller's environment",
-		"tests":                   "the test kit",
-		"cmd/pgha/config_edit.go": "the editor needs the user's locale",
-		"cmd/pgha/doctor_fix.go":  "a repair command talks to the user",
+		"internal/base/run":         "the owner",
+		"supervisor":                "it manages its children itself",
+		"internal/lab":              "it starts hosts, and programs with the caller's environment",
+		"tests":                     "the test kit",
+		"cmd/pgha/config_edit.go":   "the editor needs the user's locale",
+		"cmd/pgha/doctor_fix.go":    "a repair command talks to the user",
+		"cmd/pgha/help_markdown.go": "the pager talks to the user",
 	}},
 	{regexp.MustCompile(`^os\.Environ$`), "use the environment of run.Command, which omits the host's settings", map[string]string{
 		"internal/base/run":             "the owner",

@@ -20,7 +20,7 @@ import (
 // packages are those whose tests depend on the kernel's networking.
 var packages = []string{"internal/gate/kernel", "internal/host/firewall", "internal/host/floatip"}
 
-// kernels are named in docs/requirements.md.
+// kernels are named in docs/reference/tested.md.
 var kernels = []struct{ version, suite string }{{"6.1", "bookworm"}, {"6.12", "trixie"}}
 
 const kernelArguments = "console=ttyS0 quiet panic=-1 mitigations=off init_on_alloc=0" +

@@ -15,7 +15,7 @@ import (
 	"pgha/tests/kit/lab"
 )
 
-// The probe settings of docs/load-balancer.md and contrib/azure. As in Azure, a probe times out when the next one is due.
+// The probe settings of docs/guides/load-balancer.md and contrib/azure. As in Azure, a probe times out when the next one is due.
 const (
 	probeInterval = 5 * time.Second
 	probePort     = "8405"

@@ -11,13 +11,21 @@ import (
 
 var indentedBlock = regexp.MustCompile(`\n(\n+    .*)+`)
 
+// Blocks returns the indented blocks of a page.
+func Blocks(page string) (blocks []string) {
+	for _, block := range indentedBlock.FindAllString(docs.Find(page), -1) {
+		blocks = append(blocks, strings.TrimSpace(block))
+	}
+	return blocks
+}
+
 // Block returns the only indented block of a page that contains text.
 func Block(t testing.TB, page, text string) string {
 	t.Helper()
 	var found []string
-	for _, block := range indentedBlock.FindAllString(docs.Find(page), -1) {
+	for _, block := range Blocks(page) {
 		if strings.Contains(block, text) {
-			found = append(found, strings.TrimSpace(block))
+			found = append(found, block)
 		}
 	}
 	if len(found) != 1 {

@@ -22,11 +22,12 @@ import (
 	"pgha/api"
 	"pgha/tests/kit/clustertest"
 	"pgha/tests/kit/lab"
+	"pgha/tests/kit/manual"
 	"pgha/tests/kit/safety"
 	"pgha/tests/kit/testbed"
 )
 
-// testLogicalReplication runs every command in docs/logical-replication.md. Consumers must miss no change across a switchover and
+// testLogicalReplication runs every command in docs/guides/logical-replication.md. Consumers must miss no change across a switchover and
 // a failover.
 func testLogicalReplication(t *testing.T, c *clustertest.Cluster) {
 	m := readManual(t, c)
@@ -139,18 +140,15 @@ type manualPage struct {
 
 func readManual(t *testing.T, c *clustertest.Cluster) *manualPage {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/guides/logical-replication.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	m := &manualPage{c: c, executed: map[string]bool{}}
-	before, barman, _ := strings.Cut(string(page), "\n## Barman\n") // TestOtherPrograms runs that section
-	_, after, _ := strings.Cut(barman, "\n## ")
-	for line := range strings.Lines(before + after) {
-		if command, ok := strings.CutPrefix(line, "    "); ok {
-			m.lines = append(m.lines, strings.TrimSpace(command))
+	// TestOtherPrograms runs the other commands of Barman's page.
+	for _, block := range append(manual.Blocks("logical-replication"), manual.Block(t, "barman", "CREATE ROLE barman")) {
+		for line := range strings.Lines(block) {
+			m.lines = append(m.lines, strings.TrimSpace(line))
 		}
 	}
+	m.lines = slices.DeleteFunc(m.lines, func(line string) bool { return line == "" })
+	var err error
 	ca := c.MustRun(t, "n1", "cert", "ca")
 	if m.dir, err = os.MkdirTemp("", "pgha-clients-"); err != nil {
 		t.Fatal(err)

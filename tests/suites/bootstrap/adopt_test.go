@@ -120,7 +120,7 @@ func TestAdoptAndInterruptedJoin(t *testing.T) {
 	countAdoptedRows(t, bed, "n2", user.Password)
 }
 
-// enableChecksums follows docs/runbooks/reinit.md to enable data checksums while the primary stays online.
+// enableChecksums follows docs/guides/checksums.md to enable data checksums while the primary stays online.
 func enableChecksums(t *testing.T, bed *testbed.Bed, primary, replica string) {
 	t.Helper()
 	ctx := timeoutCtx(t, 5*time.Minute)

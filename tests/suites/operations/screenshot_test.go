@@ -48,8 +48,8 @@ func TestFailoverScreenshot(t *testing.T) {
 		b.do(chromedp.WaitVisible(chromedp.CSS(selector)))
 	}
 	b.awaitAnswers("failover", "Clients can write", "bring back "+from)
-	// Crop the page above the node details and events.
-	height := runAction(b, chromedp.Evaluate[int64](`Math.floor(document.getElementById("h-nodes").closest("section").offsetTop)`))
+	// Crop the page below the picture of the cluster.
+	height := runAction(b, chromedp.Evaluate[int64](`Math.floor(document.getElementById("h-databases").closest("section").offsetTop)`))
 	b.do(chromedp.EmulateViewport(1280, height))
 	b.open("https://" + r.Addr(to) + ":8432/") // draws the charts at the final size
 	b.do(chromedp.WaitVisible(chromedp.CSS(".plot canvas")))
@@ -73,7 +73,7 @@ func (r *testRig) checkAnswersDuringOutage(t *testing.T, b *browser, primary str
 	clustertest.Must(t, r.PowerOff(replica))
 	b.awaitAnswers("commits-wait", "Clients cannot write", "bring back "+replica)
 	clustertest.Must(t, r.PowerOff("witness"))
-	b.awaitAnswers("no-quorum", "Clients cannot write through "+primary, "quorum")
+	b.awaitAnswers("no-quorum", "Clients cannot write through "+primary, "bring back "+replica)
 	clustertest.Must(t, r.PowerOff(primary))
 	b.awaitText("#away", "no other node answers")
 	b.awaitAnswers("stale", "Unknown whether clients can write", "out of date")

@@ -18,7 +18,7 @@ import (
 	"pgha/tests/kit/testbed"
 )
 
-// vmRig follows docs/runbooks/vm-backups.md on a cluster with an off-site repository.
+// vmRig follows docs/incidents/vm-backups.md on a cluster with an off-site repository.
 type vmRig struct {
 	*recoveryRig
 	repository string

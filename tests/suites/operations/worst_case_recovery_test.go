@@ -48,7 +48,7 @@ func TestRecovery(t *testing.T) {
 	})
 }
 
-// testSnapshots covers the etcd snapshots described in docs/runbooks/recover.md.
+// testSnapshots covers the etcd snapshots described in docs/incidents/recover.md.
 func (r *recoveryRig) testSnapshots(t *testing.T) {
 	for _, host := range []string{"n1", "n2", "witness"} {
 		r.until(t, "a daily snapshot on "+host, func() error {
@@ -77,7 +77,7 @@ func (r *recoveryRig) testSnapshots(t *testing.T) {
 	r.MustFail(t, "n1", []string{"snapshot", "restore", "--yes", "/var/lib/pgha/mine.snap"}, "damaged snapshot")
 }
 
-// testVMRollback follows docs/runbooks/recover.md for the worst case: the snapshot is of a primary that has since been replaced.
+// testVMRollback follows docs/incidents/recover.md for the worst case: the snapshot is of a primary that has since been replaced.
 func (r *recoveryRig) testVMRollback(t *testing.T, w *testbed.Writer) {
 	old := r.AwaitStatus(t, "n2", "a primary", func(s api.Status) bool { return s.Leader != "" }).Leader
 	survivor := clustertest.OtherDataNode(old)
@@ -117,7 +117,7 @@ func (r *recoveryRig) testVMRollback(t *testing.T, w *testbed.Writer) {
 	r.rejoinWiped(t, old, survivor)
 }
 
-// testWipedDisk follows docs/runbooks/replace-a-vm.md.
+// testWipedDisk follows docs/incidents/replace-a-vm.md.
 func (r *recoveryRig) testWipedDisk(t *testing.T, w *testbed.Writer) {
 	leader := r.AwaitHealthy(t).Leader
 	wiped := clustertest.OtherDataNode(leader)
@@ -141,7 +141,7 @@ func (r *recoveryRig) testWipedDisk(t *testing.T, w *testbed.Writer) {
 	r.rejoinWiped(t, wiped, leader)
 }
 
-// testOneNodeAfterPowerCut checks that a node without quorum does not serve and suggests the steps in docs/runbooks/recover.md.
+// testOneNodeAfterPowerCut checks that a node without quorum does not serve and suggests the steps in docs/incidents/recover.md.
 func (r *recoveryRig) testOneNodeAfterPowerCut(t *testing.T) {
 	s := r.AwaitHealthy(t)
 	w, err := r.StartWriter(t.Context(), r.NextID(), "n1", "n2")
@@ -176,7 +176,7 @@ func (r *recoveryRig) testOneNodeAfterPowerCut(t *testing.T) {
 	r.awaitPostgresStopped(t, r.survivor)
 }
 
-// testQuorumRecovery follows docs/runbooks/recover.md.
+// testQuorumRecovery follows docs/incidents/recover.md.
 func (r *recoveryRig) testQuorumRecovery(t *testing.T) {
 	r.MustFail(t, r.survivor, []string{"recover", "quorum"}, "--yes")
 	// Recovery must be refused while a member is alive. A plain listener stands in for the witness, because the real one would
@@ -259,7 +259,7 @@ func (r *recoveryRig) testLostNodesRejoin(t *testing.T) {
 	r.checkNoLostCommits(t, r.survivor)
 }
 
-// testSnapshotRestore follows the second half of docs/runbooks/recover.md.
+// testSnapshotRestore follows the second half of docs/incidents/recover.md.
 func (r *recoveryRig) testSnapshotRestore(t *testing.T) {
 	r.survivor = r.AwaitHealthy(t).Leader
 	r.lost = clustertest.OtherDataNode(r.survivor)
@@ -281,7 +281,7 @@ func (r *recoveryRig) testSnapshotRestore(t *testing.T) {
 	r.checkSurvivorWritable(t)
 }
 
-// testAddressChange follows docs/runbooks/recover.md on a node that has quorum alone and takes another member's former address.
+// testAddressChange follows docs/incidents/recover.md on a node that has quorum alone and takes another member's former address.
 func (r *recoveryRig) testAddressChange(t *testing.T) {
 	r.mustPowerOn(t, "witness")
 	r.MustRun(t, "witness", "reset", "--force", "--yes")

@@ -110,7 +110,7 @@ func (cs *clusterSuite) checkMajorUpgrade(t *testing.T, w *testbed.Writer) {
 	}
 }
 
-// TestRollingDebianUpgrade upgrades Debian host by host, following docs/runbooks/os-update.md, and then upgrades PostgreSQL, all
+// TestRollingDebianUpgrade upgrades Debian host by host, following docs/guides/os-update.md, and then upgrades PostgreSQL, all
 // under writes.
 func TestRollingDebianUpgrade(t *testing.T) {
 	n := machine.NewNet(t)

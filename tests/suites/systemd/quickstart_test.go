@@ -31,7 +31,7 @@ import (
 // installPath is where the quick start puts the binary.
 const installPath = "/usr/local/bin/pgha"
 
-// clusterSuite runs the README's quick start and later operations on three hosts.
+// clusterSuite runs the start pages of the manual and later operations on three hosts.
 type clusterSuite struct {
 	net             *machine.Net
 	n1, n2, witness *machine.Machine
@@ -72,6 +72,7 @@ func TestQuickStart(t *testing.T) {
 		{"unit file renewed", cs.ensureSettled, cs.testUnitFileUpdated},
 		{"symlinked directories", cs.ensureSettled, cs.testSymlinkedDirectories},
 		{"backups after another archiver", cs.ensureStorage, cs.testBackupsAfterOtherArchiver},
+		{"connect and prepare for production", cs.ensureSettled, cs.testConnectAndProductionPages},
 	})
 }
 
@@ -104,7 +105,12 @@ func (cs *clusterSuite) ensureCluster(t *testing.T) {
 func (cs *clusterSuite) initFirstNode(ctx context.Context, t *testing.T) []string {
 	t.Helper()
 	command := append([]string{"pgha", "init", "--yes"}, cs.initFlags...)
-	joins := joinCommandPattern.FindAllString(runLogged(ctx, t, cs.n1, 0, command...), -1)
+	return findJoinCommands(t, runLogged(ctx, t, cs.n1, 0, command...))
+}
+
+func findJoinCommands(t *testing.T, initOutput string) []string {
+	t.Helper()
+	joins := joinCommandPattern.FindAllString(initOutput, -1)
 	if len(joins) != 2 || !strings.Contains(joins[1], "--witness") {
 		t.Fatalf("init printed the join commands %q, want one for a data node and one for a witness", joins)
 	}
@@ -148,17 +154,20 @@ var joinCommandPattern = regexp.MustCompile(`pgha join .*`)
 func (cs *clusterSuite) testInitAndJoin(t *testing.T) {
 	ctx := timeoutContext(t, 10*time.Minute)
 	cs.bootstrappedAt = time.Now()
+	page := readStartPage(t, "install")
+	checkDiskStep(ctx, t, page, cs.witness)
 	const tmpPath = "/tmp/pgha" // as left by scp; the next boot deletes it
-	for m, path := range map[*machine.Machine]string{cs.n1: installPath, cs.n2: installPath, cs.witness: tmpPath} {
-		if err := m.Copy(bin, path); err != nil {
-			t.Fatal(err)
-		}
+	clustertest.Must(t, cs.witness.Copy(bin, tmpPath))
+	for _, m := range []*machine.Machine{cs.n1, cs.n2} {
+		clustertest.Must(t, m.Copy(bin, "/root/pgha"))
+		page.run(ctx, m, "install pgha")
 	}
-	joins := cs.initFirstNode(ctx, t)
+	joins := findJoinCommands(t, page.run(ctx, cs.n1, "pgha init", confirmation))
 	checkInstalled(ctx, t, cs.n1)
 
 	waitStatusCommand(ctx, t, cs.n1, api.Degraded)
-	runLogged(ctx, t, cs.n2, 0, nonInteractiveArgs(joins[0])...)
+	page.replace("join TOKEN", strings.TrimPrefix(joins[0], "pgha "), "join --witness TOKEN", strings.TrimPrefix(joins[1], "pgha "))
+	page.run(ctx, cs.n2, "join TOKEN", confirmation)
 	checkInstalled(ctx, t, cs.n2)
 
 	before := mustRun(ctx, t, cs.witness, "dpkg-query", "--show")
@@ -184,6 +193,7 @@ func (cs *clusterSuite) testInitAndJoin(t *testing.T) {
 			t.Errorf("%s again on %s, want changed %t: %s", rerun.args[1], rerun.host.Name(), rerun.changed, out)
 		}
 	}
+	page.run(ctx, cs.witness, "join --witness TOKEN")
 
 	s := waitHealthy(t, cs.machines()...)
 	if s.Leader != "n1" || !s.Promise.Holds || s.Promise.Mode != "sync" {
@@ -192,6 +202,8 @@ func (cs *clusterSuite) testInitAndJoin(t *testing.T) {
 	for _, m := range cs.machines() {
 		waitStatusCommand(ctx, t, m, api.Healthy)
 	}
+	checkStatusStep(ctx, t, page, cs.n1)
+	page.run(ctx, cs.n1, "pgha page")
 }
 
 // nonInteractiveArgs splits a command line that pgha printed and adds --yes.
@@ -273,7 +285,7 @@ func (cs *clusterSuite) testClientConnections(t *testing.T) {
 				_ = plain.Close(ctx)
 			}
 		}
-		// Connect as the README shows, with a node's CA file.
+		// Connect with a node's CA file.
 		for mode, want := range map[string]string{"verify-full": "t", "disable": "no encryption"} {
 			out, _ := cs.n2.Run(ctx, "env", "PGPASSWORD="+testbed.AppPassword, "psql", "-XAtc", "SELECT NOT pg_is_in_recovery()",
 				fmt.Sprintf("host=%s user=%s dbname=%s sslmode=%s sslrootcert=%s", m.Addr(), testbed.AppUser, testbed.AppDatabase, mode,

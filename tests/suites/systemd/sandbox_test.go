@@ -62,7 +62,7 @@ func expectedConfinement(ctx context.Context, t *testing.T, m *machine.Machine) 
 	return want
 }
 
-// wantPrivileges holds the /proc/PID/status values that docs/sandbox.md guarantees for each process.
+// wantPrivileges holds the /proc/PID/status values that docs/reference/sandbox.md guarantees for each process.
 var wantPrivileges = map[string]map[string]string{
 	"pgha": { // NET_ADMIN SETUID SETGID SETPCAP CHOWN FOWNER DAC_OVERRIDE KILL SYS_RESOURCE
 		"Uid": "root", "CapBnd": "00000000010011eb", "CapEff": "00000000010011eb",
