@@ -2,6 +2,7 @@ package docs
 
 import (
 	"cmp"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -18,17 +19,28 @@ type Match struct {
 // The weights of a search. A word in a section's text counts as 1, for at most maxRepeats occurrences.
 const (
 	maxRepeats      = 3
-	headingWeight   = 6  // a word in the section's heading
-	pageTitleWeight = 6  // a word in the page's title
-	phraseWeight    = 12 // two words that follow each other, as in the search
-	incidentWeight  = 8  // someone who searches on a host is most likely in an incident
+	headingWeight   = 6   // a word in the section's heading
+	pageTitleWeight = 6   // a word in the page's title
+	phraseWeight    = 12  // two words that follow each other, as in the search
+	aliasWeight     = 100 // each word of an alias that the search contains
+
 )
+
+// partWeights prefers the pages that have steps. Someone who searches on a host is most likely in an incident.
+var partWeights = map[string]int{"incidents": 12, "guides": 8, "start": 8}
 
 // A pasted error has words of its own, such as a user's name. So a section may lack one of this many words.
 const wordsPerMissing = 3
 
 // fillerWords say nothing about the subject of a question.
-var fillerWords = strings.Fields("a an are be can do does for has have how i in is it my of on our the to was what why")
+var fillerWords = strings.Fields("a an are be can do does for has have how i in is it my of on our the to was what where why")
+
+// synonyms translates the words of other products, and of everyday speech, into those of the manual.
+var synonyms = map[string]string{
+	"server": "host", "machine": "host", "vm": "host", "db": "database", "master": "primary", "standby": "replica", "secondary": "replica",
+	"slave": "replica", "email": "mail", "postgres": "postgresql", "cert": "certificate", "ssl": "tls", "forgot": "forgotten",
+	"dead": "down", "offline": "down",
+}
 
 // Search returns the pages that have a section with all or most of the words, best first. It ignores case, punctuation, filler words
 // and the usual endings. Design pages count only if no other page matches.
@@ -37,7 +49,7 @@ func Search(words []string) []Match {
 	if len(terms) == 0 {
 		return nil
 	}
-	var matches []Match
+	matches := searchAliases(terms)
 	for _, file := range pagePaths() {
 		if path.Dir(file) == designDir && len(matches) > 0 {
 			break
@@ -47,6 +59,24 @@ func Search(words []string) []Match {
 		}
 	}
 	slices.SortStableFunc(matches, func(a, b Match) int { return cmp.Compare(b.score, a.score) })
+	listed := map[string]bool{}
+	return slices.DeleteFunc(matches, func(m Match) bool {
+		page := PageOf(m.Topic)
+		isRepeated := listed[page]
+		listed[page] = true
+		return isRepeated
+	})
+}
+
+// searchAliases returns the targets of the aliases that have several words, if the search has them all.
+func searchAliases(terms []string) (matches []Match) {
+	for _, alias := range slices.Sorted(maps.Keys(aliases())) {
+		words := strings.Fields(normalize(alias))
+		isMissing := func(word string) bool { return !slices.Contains(terms, word) }
+		if len(words) > 1 && !strings.Contains(alias, "#") && !slices.ContainsFunc(words, isMissing) {
+			matches = append(matches, Match{Topic: aliases()[alias], Title: Title(alias), score: aliasWeight * len(words)})
+		}
+	}
 	return matches
 }
 
@@ -60,8 +90,8 @@ func searchPage(file string, terms []string) Match {
 			best = Match{Topic: pageName(file) + "#" + s.anchor, Title: pageTitle + ": " + s.title, score: score}
 		}
 	}
-	if best.score > 0 && path.Dir(file) == "incidents" {
-		best.score += incidentWeight
+	if best.score > 0 {
+		best.score += partWeights[path.Dir(file)]
 	}
 	return best
 }
@@ -100,7 +130,7 @@ func normalize(text string) string {
 	var stems strings.Builder
 	for word := range strings.FieldsFuncSeq(strings.ToLower(text), isSeparator) {
 		if !slices.Contains(fillerWords, word) {
-			stems.WriteString(" " + stem(word))
+			stems.WriteString(" " + stem(cmp.Or(synonyms[word], word)))
 		}
 	}
 	return stems.String() + " "

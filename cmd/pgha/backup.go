@@ -268,11 +268,14 @@ func readRepoKey(ctx context.Context, file string, kind pgbackrest.Kind) (string
 	case !isTerminal(os.Stdin), kind == pgbackrest.SFTP:
 		return "", nil
 	default:
-		question := "Account key, SAS token, SAS URL or connection string (empty keeps the current key): "
+		question := "Account key, SAS token, SAS URL or connection string (empty keeps a saved key): "
 		if kind == pgbackrest.S3 {
-			question = "Key as ID:SECRET (empty keeps the current key): "
+			question = "S3 access key as ID:SECRET (not shown; empty keeps a saved key): "
 		}
 		text, err = askSecret(ctx, question)
+	}
+	if errors.Is(err, errDeclined) {
+		return "", err
 	}
 	if err != nil {
 		return "", fmt.Errorf("read the repository's access key: %w", err)

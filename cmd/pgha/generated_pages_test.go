@@ -147,7 +147,10 @@ func configKeysPage() string {
 	return page.String()
 }
 
-var templatePattern = regexp.MustCompile(`\{\{[^}]*?\$(?:labels\.)?(\w+)[^}]*\}\}`)
+var (
+	templatePattern     = regexp.MustCompile(`\{\{[^}]*?\$(?:labels\.)?(\w+)[^}]*\}\}`)
+	optionalTextPattern = regexp.MustCompile(`\{\{ with .*?\{\{ end \}\}`)
+)
 
 func alertsPage(t *testing.T) string {
 	var file struct {
@@ -163,8 +166,11 @@ func alertsPage(t *testing.T) string {
 	page.WriteString("# Alerts for Prometheus\n\n" +
 		"This page lists the alerts that `pgha monitoring export` writes; a [guide](../guides/monitoring.md) shows how to set them up.\n" +
 		"A critical alert needs action now, and a warning can wait until the next working day. On a node, `pgha help ALERT` shows\n" +
-		"the page with the steps. Words in capitals stand for the values that an alert fills in.\n")
+		"the page with the steps. Words in capitals stand for the values that an alert fills in.\n\n" +
+		"`PghaCriticalCondition` and `PghaWarningCondition` fire once for each [condition](conditions.md) and node. They omit what a\n" +
+		"specific alert reports, even a silenced one.\n")
 	withPlaceholders := func(text string) string {
+		text = optionalTextPattern.ReplaceAllString(text, "")
 		return markdownEscaper.Replace(templatePattern.ReplaceAllStringFunc(text, func(template string) string {
 			return strings.ToUpper(templatePattern.FindStringSubmatch(template)[1])
 		}))

@@ -17,21 +17,28 @@ import (
 // pipedHelpWidth applies without a terminal, because a pipe usually leads to a pager.
 const pipedHelpWidth = 80
 
-// showMarkdown prints a page of the manual. If the page is longer than the terminal, less shows it, so that its beginning is seen first.
+// showMarkdown prints a page of the manual. If the page is longer than the terminal, a pager shows it, so that its beginning is seen first.
 func showMarkdown(ctx context.Context, w io.Writer, page string) {
 	s := screenOf(w)
 	lines := layOutMarkdown(page, min(cmp.Or(s.width, pipedHelpWidth), maxTextWidth))
 	text := strings.Join(lines, "\n") + "\n"
-	if s.height > 0 && len(lines) >= s.height && isTerminal(os.Stdin) {
-		// Ctrl-C belongs to less, which must restore the terminal itself.
-		pager := exec.CommandContext(context.WithoutCancel(ctx), "less", "--no-init")
-		pager.Env = append(pager.Environ(), "LESSSECURE=1") // sudo may allow pgha, but no shell
-		pager.Stdin, pager.Stdout = strings.NewReader(text), w
-		if pager.Run() == nil {
-			return
-		}
+	needsPager := s.height > 0 && len(lines) >= s.height && isTerminal(os.Stdin) && os.Getenv("TERM") != "dumb"
+	if !needsPager || runPager(ctx, w, text) != nil {
+		fmt.Fprint(w, text)
 	}
-	fmt.Fprint(w, text)
+}
+
+func runPager(ctx context.Context, w io.Writer, text string) error {
+	command := strings.Fields(os.Getenv("PAGER"))
+	if len(command) == 0 {
+		command = []string{"pager"} // Debian's name for less, or else for more
+	}
+	// Ctrl-C belongs to the pager, which must restore the terminal itself.
+	pager := exec.CommandContext(context.WithoutCancel(ctx), command[0], command[1:]...)
+	// The page stays on the screen, and less does not wait for a key if it does not know the terminal. sudo may allow pgha, but no shell.
+	pager.Env = append(pager.Environ(), "LESS=--no-init --dumb", "LESSSECURE=1", "MORESECURE=1")
+	pager.Stdin, pager.Stdout, pager.Stderr = strings.NewReader(text), w, os.Stderr
+	return pager.Run()
 }
 
 var (
@@ -47,7 +54,9 @@ const unbreakableSpace = "\u2423"
 
 // layOutMarkdown wraps the paragraphs, lists and tables of the manual's Markdown. Code stays as it is.
 func layOutMarkdown(page string, width int) (out []string) {
-	lines := strings.Split(strings.TrimRight(commentPattern.ReplaceAllString(page, ""), "\n"), "\n")
+	page = commentPattern.ReplaceAllString(page, "")
+	page = strings.ReplaceAll(page, "…", "...") // a console may show only ASCII
+	lines := strings.Split(strings.TrimRight(page, "\n"), "\n")
 	codeIndent := verbatimIndent // within a list, code is indented further
 	for len(lines) > 0 {
 		line, count := lines[0], 1

@@ -102,9 +102,9 @@ func pageShownBy(t *testing.T, words string) string {
 
 func TestSearchesInAnIncident(t *testing.T) {
 	for page, phrases := range map[string][]string{
-		"no-primary":     {"no primary", "NO LEADER", "primary is fenced", "manual failover"},
+		"no-primary":     {"no primary", "NO LEADER", "primary is fenced", "manual failover", "database is down", "power outage"},
 		"writes-fail":    {"read-only transaction", "writes wait"},
-		"degraded":       {"degraded", "AT RISK", "host does not answer"},
+		"degraded":       {"degraded", "AT RISK", "host does not answer", "the witness is down"},
 		"after-failover": {"was data lost", "why did it fail over"},
 		"two-primaries":  {"split brain", "two primaries"},
 		"cannot-connect": {"cannot connect", "connection refused", "password authentication failed",
@@ -113,12 +113,12 @@ func TestSearchesInAnIncident(t *testing.T) {
 		"broken-host":            {"pgha is not running", "node does not start"},
 		"unreachable-node":       {"node unreachable"},
 		"replace-a-vm":           {"host is lost", "replace witness"},
-		"recover":                {"two hosts lost", "lost quorum"},
+		"recover":                {"two hosts lost", "lost quorum", "no quorum", "primary and witness dead"},
 		"disaster-recovery":      {"both data nodes lost"},
 		"vm-backups":             {"reverted snapshot", "cloned VM"},
 		"new-addresses":          {"new IP addresses"},
 		"restore-table":          {"dropped table", "wrong UPDATE", "deleted rows"},
-		"point-in-time-recovery": {"restore to an earlier time"},
+		"point-in-time-recovery": {"restore to an earlier time", "dropped database"},
 		"damaged-data":           {"invalid page", "checksum failure", "corrupt data"},
 		"full-disk":              {"disk full", "the disk is full now", "no space left on device"},
 		"failed-disk":            {"I/O error", "read-only file system"},
@@ -128,6 +128,10 @@ func TestSearchesInAnIncident(t *testing.T) {
 		"wraparound":             {"database is not accepting commands"},
 		"wrong-clock":            {"clock is wrong"},
 		"rotate":                 {"certificate expired"},
+		"os-update":              {"reboot a server"},
+		"users":                  {"forgot postgres password", "read-only user"},
+		"watch":                  {"where are the logs"},
+		"notifications":          {"send email alerts"},
 		"firewall":               {"locked out"},
 	} {
 		for _, phrase := range phrases {
@@ -229,7 +233,7 @@ func TestPagesFitOnTerminal(t *testing.T) {
 		for _, name := range part.Topics() {
 			page := docs.Find(name)
 			for _, line := range layOutMarkdown(page, screenColumns) {
-				isCode := strings.Contains(page, "\n"+line+"\n") && !strings.HasPrefix(line, "|")
+				isCode := strings.Contains(strings.ReplaceAll(page, "…", "..."), "\n"+line+"\n") && !strings.HasPrefix(line, "|")
 				isOneWord := !strings.Contains(strings.ReplaceAll(strings.TrimSpace(line), "pgha help ", ""), " ")
 				if ansi.StringWidth(line) > screenColumns && !isCode && !isOneWord {
 					t.Errorf("%s: the terminal would break this line: %s", name, line)

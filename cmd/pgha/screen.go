@@ -76,10 +76,13 @@ func (s screen) layOut(text string, commands ...string) string {
 
 // layOutHelp wraps the lines of a help text that are too long, below their last column. Examples stay whole.
 func (s screen) layOutHelp(text string) string {
+	if s.width == 0 {
+		return text
+	}
 	var out []string
-	for line := range strings.SplitSeq(text, "\n") {
+	for _, line := range joinDescription(strings.Split(text, "\n")) {
 		isExample := strings.HasPrefix(strings.TrimLeft(line, " "), "pgha ") || strings.Contains(line, " # ")
-		if s.width == 0 || len([]rune(line)) <= s.width || isExample {
+		if len([]rune(line)) <= s.width || isExample {
 			out = append(out, line)
 			continue
 		}
@@ -91,6 +94,25 @@ func (s screen) layOutHelp(text string) string {
 		out = append(out, s.labeled(label, description)...)
 	}
 	return strings.Join(out, "\n")
+}
+
+// joinDescription joins the lines of a command's description that continue a sentence, so that the sentence is not broken twice.
+func joinDescription(lines []string) (out []string) {
+	section, continuesSentence := "", false
+	for _, line := range lines {
+		text := strings.TrimSpace(line)
+		if text == line && text != "" {
+			section = text
+		}
+		isProse := section == "DESCRIPTION:" && text != "" && !strings.Contains(text, "  ") && !strings.HasPrefix(line, verbatimIndent)
+		if isProse && continuesSentence {
+			out[len(out)-1] += " " + text
+		} else {
+			out = append(out, line)
+		}
+		continuesSentence = isProse && !strings.HasSuffix(text, ".") && !strings.HasSuffix(text, ":")
+	}
+	return out
 }
 
 // printHelp replaces [cli.HelpPrinter].

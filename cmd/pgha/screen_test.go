@@ -146,3 +146,11 @@ func TestHelpFitsOnTerminal(t *testing.T) {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
 	}
 }
+
+func TestDescriptionIsWrappedOnce(t *testing.T) {
+	text := "DESCRIPTION:\n   One sentence that stands on\n   two lines of the source.\n   Another one:\n     a command\n\nOPTIONS:\n   -a\n   -b"
+	want := "DESCRIPTION:\n   One sentence that stands on two lines\n   of the source.\n   Another one:\n     a command\n\nOPTIONS:\n   -a\n   -b"
+	if got := newScreen(nil, 40, screenRows).layOutHelp(text); got != want {
+		t.Errorf("got:\n%s\nwant:\n%s", got, want)
+	}
+}

@@ -37,6 +37,8 @@ func printBriefStatus(w screen, s api.Status) {
 		shown := append(answers, describeToDo(s))
 		for i, lines := range remedies {
 			if i > 0 && !fits(shown, lines, omitted) {
+				// A last resort comes last, so the reader must learn that there is one. The verbose status would scroll it away.
+				omitted = []string{fmt.Sprintf("This shows %d of %d steps. To read them all: pgha status | more", i, len(remedies))}
 				break
 			}
 			shown = append(shown, lines...)

@@ -179,7 +179,7 @@ func dropUser(c *cli.Context, name string) error {
 }
 
 func printUsers(w io.Writer, list []sqladmin.User) error {
-	t := newTable(w)
+	t := newTable(w, "SESSIONS", "AUTHENTICATION")
 	fmt.Fprintln(t, "USER\tDATABASES\tSESSIONS\tAUTHENTICATION\t")
 	for _, u := range list {
 		var notes []string

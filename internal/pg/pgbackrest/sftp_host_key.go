@@ -56,7 +56,8 @@ func (s Store) ReadHostKey(ctx context.Context) (key HostKey, err error) {
 	address := s.sshAddress()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
-		return key, fmt.Errorf("the SSH server does not answer (%w): check the network and the repository's address", err)
+		return key, fmt.Errorf("the SSH server does not answer (%w): check the network and the repository's address; "+
+			"if that server is lost for good, choose another with pgha backup on STORE", err)
 	}
 	defer func() { _ = conn.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Now()) })()

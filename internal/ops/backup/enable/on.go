@@ -76,6 +76,10 @@ func (e *Enabler) Enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 	}
 	if !c.unchanged {
 		c, err = e.store(ctx, c, func() (change, error) { return e.preflight(ctx, n, req) })
+		if req.Default && errors.Is(err, cluster.ErrConflict) {
+			r.Report("an operator has configured the backups meanwhile, so the default backups are not needed")
+			return out, nil
+		}
 		if err != nil {
 			return out, err
 		}

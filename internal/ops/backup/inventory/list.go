@@ -12,6 +12,9 @@ import (
 // ListRepository lists the backups in the repository. All nodes get the same result.
 func (inv *Inventory) ListRepository(ctx context.Context) ([]api.Backup, error) {
 	engine, repo := inv.repos.Engine()
+	if status := inv.n.World().Backups; engine == nil && status != nil && status.Awaited {
+		return nil, cluster.Errorf(cluster.CodeConflict, "backups: %s", status.OffText())
+	}
 	if engine == nil {
 		return nil, cluster.Errorf(cluster.CodeConflict, "backups are off: pgha backup on")
 	}
