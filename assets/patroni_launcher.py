@@ -965,7 +965,7 @@ PATCHES = (
     Patch('pgha_primary.keep_leader_key_lost'),
     Patch('pgha_slots.wait_for_promotion', uses='Ha._async_executor'),
     Patch('pgha_transfer.install', uses='CancellableSubprocess._process'),
-    Patch('pgha_timeline.install'),
+    Patch('pgha_timeline.install', uses='Bootstrap._postgresql'),
     Patch('pgha_rewind.install',
           uses='Ha._rewind Rewind._postgresql Rewind._state Rewind._get_local_timeline_lsn '
                'Rewind._get_local_timeline_lsn_from_controldata'),

@@ -43,6 +43,13 @@ def complete_history(wal_dir: str) -> None:
             write_file(path, ancestors.get(timeline) or HISTORY_PLACEHOLDER)
 
 
+def try_to_complete_history(wal_dir: str) -> None:
+    try:
+        complete_history(wal_dir)
+    except (OSError, ValueError) as e:  # this node matters more than a standby that is far behind
+        logger.warning('pgha: cannot complete the timeline history files: %r', e)
+
+
 def release_unused(wal_dir: str) -> None:
     """Removes the placeholders of an interrupted promotion. PostgreSQL would take the last one as its recovery target, and not start."""
     for path in history_files(wal_dir):
@@ -56,6 +63,15 @@ def install() -> None:
     ha = import_module('patroni.ha').Ha
     etcd = import_module('patroni.dcs.etcd3').Etcd3
     enforce, pre_promote, start, set_history = ha.enforce_primary_role, server._pre_promote, server.start, etcd.set_history_value
+    bootstrap = import_module('patroni.postgresql.bootstrap').Bootstrap
+    create_replica = bootstrap.create_replica
+
+    def create_replica_with_history(self: Any, *args: Any) -> Any:
+        # After a recovery there are hundreds of files. Otherwise the first promotion would write them, while clients wait.
+        status = create_replica(self, *args)
+        if status == 0:
+            try_to_complete_history(self._postgresql.wal_dir)
+        return status
 
     def enforce_primary_role(self: Any, *args: Any) -> Any:
         self.state_handler.first_free_timeline = rule(self, 'next')
@@ -64,10 +80,7 @@ def install() -> None:
     def pre_promote_and_reserve(self: Any) -> bool:
         if not pre_promote(self):
             return False
-        try:
-            complete_history(self.wal_dir)
-        except (OSError, ValueError) as e:  # a primary matters more than a standby that is far behind
-            logger.warning('pgha: cannot complete the timeline history files: %r', e)
+        try_to_complete_history(self.wal_dir)
         first_free = getattr(self, 'first_free_timeline', 0)
         try:
             if first_free and not any(timeline_of(path.name) >= first_free for path in history_files(self.wal_dir)):
@@ -91,3 +104,4 @@ def install() -> None:
 
     ha.enforce_primary_role, etcd.set_history_value = enforce_primary_role, set_changed_history
     server._pre_promote, server.start = pre_promote_and_reserve, release_and_start
+    bootstrap.create_replica = create_replica_with_history

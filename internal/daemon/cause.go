@@ -75,7 +75,10 @@ func (d *Daemon) programState() programState {
 }
 
 // isFailing reports whether a program of this node does not run, or a component has failed. It reads only memory.
-func (d *Daemon) isFailing() bool { return d.programState().isDown || len(d.Conditions()) > 0 }
+func (d *Daemon) isFailing() bool {
+	isStopPlanned := d.keeper != nil && d.keeper.HasJustStoppedOnPurpose() // a search would compete with the work that clients wait for
+	return !isStopPlanned && d.programState().isDown || len(d.Conditions()) > 0
+}
 
 // startFailure returns why PostgreSQL has not started, or "".
 func (d *Daemon) startFailure() string {

@@ -9,6 +9,7 @@ import (
 
 	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
+	"pgha/internal/pg/maintain"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgprogress"
 )
@@ -31,8 +32,11 @@ func (m *Manager) Restart(ctx context.Context) error {
 	return stall.Explain(ctx, err)
 }
 
-// Checkpoint runs CHECKPOINT on the local PostgreSQL, and reports its progress to ctx.
+// Checkpoint does the work of a shutdown of the local PostgreSQL in advance, and reports its progress to ctx.
 func (m *Manager) Checkpoint(ctx context.Context) error {
+	if err := maintain.FillSegment(ctx, m.n.ConnectLocalPostgres); err != nil {
+		m.n.Log.Info("the shutdown may take a little longer", "err", err)
+	}
 	c, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return fmt.Errorf("connect to PostgreSQL: %w", err)

@@ -24,8 +24,16 @@ const (
 	unblockInterval = 500 * time.Millisecond
 )
 
+// HasJustStoppedOnPurpose reports whether a planned stop of PostgreSQL has begun so recently that PostgreSQL cannot be expected back yet.
+func (k *Keeper) HasJustStoppedOnPurpose() bool {
+	const usualRestart = 5 * time.Second
+	began := k.stopBeganAt.Load()
+	return began != nil && time.Since(*began) < usualRestart
+}
+
 // beforeStop closes the sessions that would delay the shutdown or see errors.
 func (k *Keeper) beforeStop(ctx context.Context) error {
+	defer func() { k.stopBeganAt.Store(new(time.Now())) }()
 	k.pauseBypass(ctx, stopNoticeDelay)
 	defer k.pauseBypass(ctx, stopNoticeDelay)
 	return k.withPostgres(ctx, func(c *pgx.Conn) error {

@@ -11,7 +11,7 @@ import (
 )
 
 // completeHistory writes the missing history files of the timelines before the primary's. A standby on an earlier timeline fetches them
-// all. complete_history in assets/launcher/pgha_timeline.py does the same at each promotion.
+// all. complete_history in assets/launcher/pgha_timeline.py does the same for a new replica, and at each promotion.
 func completeHistory(walDir string, timeline uint32, uid, gid int) error {
 	var missing []uint32
 	for id := uint32(2); id < timeline; id++ { // the first timeline has no history file

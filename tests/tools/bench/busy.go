@@ -51,7 +51,7 @@ const (
 )
 
 var busyRows = []busyRow{
-	{name: idleSwitchover, title: "switchover, idle", measure: (*cluster).measurePooledSwitchover},
+	{name: idleSwitchover, title: "switchover, idle", allSystems: true, measure: (*cluster).measurePooledSwitchover},
 	{name: idlePowerOff, title: "power-off, idle", measure: (*cluster).measurePooledPowerOff},
 	{name: busySwitchover, title: "switchover, busy", data: pgbenchData, allSystems: true, measure: (*cluster).measurePooledSwitchover},
 	{name: busyBacklog, title: "switchover, busy, with a replay backlog", data: pgbenchData, measure: (*cluster).measureBacklogSwitchover},

@@ -12,19 +12,15 @@ import (
 // throughput and CPU time, and by up to a fifth in duration.
 const steadyTolerance, durationTolerance = 1.2, 1.4
 
-// watchedFigure is a headline, or pgha's time or CPU time ÷ its reference's, so less is better.
+// watchedFigure is pgha's time or CPU time ÷ its reference's, so less is better.
 type watchedFigure struct {
 	value float64
 	limit float64 // a later value above it is a regression
 }
 
-// watchedFigures returns the measured figures by their titles. Ratios can be compared between machines. Headlines are times, which
-// depend on the machine, so one that meets its goal never counts as a regression.
+// watchedFigures returns the measured ratios by their titles. Times are not judged, because they depend on the machine.
 func (r results) watchedFigures() map[string]watchedFigure {
 	all := map[string]watchedFigure{}
-	for _, h := range r.headlines() {
-		all["downtime in seconds of "+h.title] = watchedFigure{h.downtime, max(h.goal, h.downtime*durationTolerance)}
-	}
 	add := func(title string, value, tolerance float64) {
 		if value > 0 && !math.IsInf(value, 1) { // otherwise one side was not measured
 			all[title] = watchedFigure{value, value * tolerance}
@@ -43,7 +39,11 @@ func (r results) watchedFigures() map[string]watchedFigure {
 	for _, c := range rateComparisons {
 		add(fmt.Sprintf("%s ÷ %s on %.0f GB", c.title, c.plainTitle, gigabytes), c.timeRatio(r), durationTolerance)
 	}
-	for _, row := range []string{busySwitchover, cloudSwitchover, cloudPowerOff} {
+	for _, s := range scenarios {
+		own, tuned := gaps(r.runsFor("pgha", s.name)), gaps(r.runsFor(tunedSystem, s.name))
+		add("downtime of "+s.name+", pgha ÷ tuned packages", own.median()/tuned.median(), durationTolerance)
+	}
+	for _, row := range []string{idleSwitchover, busySwitchover, cloudSwitchover, cloudPowerOff} {
 		own, tuned := r.cost("pgha", figureDowntime, row), r.cost(tunedSystem, figureDowntime, row)
 		add("downtime of "+row+", pgha ÷ tuned packages", own.median()/tuned.median(), durationTolerance)
 	}

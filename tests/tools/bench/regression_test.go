@@ -36,3 +36,14 @@ func TestRegressions(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyRatiosOfDowntimesRegress(t *testing.T) {
+	measure := func(own, tuned Millis) results {
+		return results{Runs: []Run{{System: "pgha", Row: "switchover", Gap: own}, {System: tunedSystem, Row: "switchover", Gap: tuned}}}
+	}
+	published := measure(600, 1500)
+	must.Succeed(t, measure(1800, 4500).checkRegressions(published)) // a slower machine
+	if err := measure(900, 1500).checkRegressions(published); err == nil || !strings.Contains(err.Error(), "switchover") {
+		t.Errorf("got %v, want a regression of the switchover", err)
+	}
+}
