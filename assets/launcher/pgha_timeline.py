@@ -8,7 +8,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any
 
-from pgha_durable import write_file
+from pgha_durable import fsync, write_file
 from pgha_wal import HISTORY_PLACEHOLDER, history_files, history_name, timeline_of
 
 logger = logging.getLogger(__name__)
@@ -24,10 +24,13 @@ def rule(ha: Any, name: str) -> int:
 
 
 def reserve(wal_dir: str, current: int, first_free: int) -> None:
+    """Clients wait meanwhile, so only the directory is synced. A power cut can leave a placeholder empty, which means the same."""
     for timeline in range(current + 1, first_free):
         path = Path(wal_dir, history_name(timeline))
         if not path.exists():
-            write_file(path, HISTORY_PLACEHOLDER)
+            path.touch(0o600)
+            path.write_bytes(HISTORY_PLACEHOLDER)
+    fsync(wal_dir)
 
 
 def complete_history(wal_dir: str) -> None:
@@ -70,7 +73,7 @@ def install() -> None:
         # After a recovery there are hundreds of files. Otherwise the first promotion would write them, while clients wait.
         status = create_replica(self, *args)
         if status == 0:
-            try_to_complete_history(self._postgresql.wal_dir)
+            try_to_complete_history(str(Path(self._postgresql.data_dir, 'pg_wal')))  # wal_dir needs the version, which is unknown yet
         return status
 
     def enforce_primary_role(self: Any, *args: Any) -> Any:

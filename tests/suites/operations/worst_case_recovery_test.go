@@ -257,6 +257,11 @@ func (r *recoveryRig) testLostNodesRejoin(t *testing.T) {
 		t.Errorf("%s leads, not %s", leader, r.survivor)
 	}
 	r.checkNoLostCommits(t, r.survivor)
+	// Otherwise the new replica's first promotion would write the files of the skipped timelines, while clients wait.
+	const countHistoryFiles = "SELECT count(*) FROM pg_ls_dir('pg_wal') name WHERE name LIKE '%.history'"
+	if got, want := r.Query(t, r.lost, countHistoryFiles, "--node", r.lost), r.Query(t, r.survivor, countHistoryFiles); got != want {
+		t.Errorf("the new replica has %s history files, and the primary %s", got, want)
+	}
 }
 
 // testSnapshotRestore follows the second half of docs/incidents/recover.md.

@@ -218,7 +218,7 @@ func run(ctx context.Context) error {
 		return errors.Join(err, context.Cause(ctx))
 	}
 	var regressions error
-	if o.profile == "" {
+	if o.profile == "" && (o.runs >= minRuns || p.hasOnlyLargeRows()) {
 		regressions = p.checkRegressions(published)
 	}
 	publishErr := p.publish(o, err == nil, regressions)

@@ -13,7 +13,7 @@ import (
 func (inv *Inventory) ListRepository(ctx context.Context) ([]api.Backup, error) {
 	engine, repo := inv.repos.Engine()
 	if status := inv.n.World().Backups; engine == nil && status != nil && status.Awaited {
-		return nil, cluster.Errorf(cluster.CodeConflict, "backups: %s", status.OffText())
+		return nil, cluster.Errorf(cluster.CodeConflict, "there is no backup yet: pgha backup says when backups start")
 	}
 	if engine == nil {
 		return nil, cluster.Errorf(cluster.CodeConflict, "backups are off: pgha backup on")
