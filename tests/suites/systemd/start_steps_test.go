@@ -4,6 +4,7 @@ package systemd_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"regexp"
@@ -35,7 +36,7 @@ func checkStatusStep(ctx context.Context, t *testing.T, page *startPage, m *mach
 	want := sampleOutputPattern.FindStringSubmatch(docs.Find(page.name))[1]
 	clustertest.Must(t, testbed.Until(ctx, "the status of the page", func() error {
 		if out, err := page.try(ctx, m, "pgha status"); err != nil || !strings.HasPrefix(out, want) {
-			return fmt.Errorf("it is %q (%v), want %q", out, err, want)
+			return errors.Join(err, fmt.Errorf("it is %q, want %q", out, want))
 		}
 		return nil
 	}))
