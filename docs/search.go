@@ -23,7 +23,6 @@ const (
 	pageTitleWeight = 6   // a word in the page's title
 	phraseWeight    = 12  // two words that follow each other, as in the search
 	aliasWeight     = 100 // each word of an alias that the search contains
-
 )
 
 // partWeights prefers the pages that have steps. Someone who searches on a host is most likely in an incident.

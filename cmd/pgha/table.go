@@ -60,7 +60,10 @@ func withoutColumn(rows []string, heading string) (out []string) {
 	column := slices.Index(strings.Split(rows[0], "\t"), heading)
 	for _, row := range rows {
 		cells := strings.Split(row, "\t")
-		out = append(out, strings.Join(slices.Delete(cells, column, column+1), "\t"))
+		if column < len(cells) { // a name with a line break makes shorter rows
+			cells = slices.Delete(cells, column, column+1)
+		}
+		out = append(out, strings.Join(cells, "\t"))
 	}
 	return out
 }
