@@ -32,13 +32,15 @@ var partWeights = map[string]int{"incidents": 12, "guides": 8, "start": 8}
 const wordsPerMissing = 3
 
 // fillerWords say nothing about the subject of a question.
-var fillerWords = strings.Fields("a an are be can do does for has have how i in is it my of on our the to was what where why")
+var fillerWords = strings.Fields(`a an are be can did didn do does doesn don for has have how i in is isn it my of on our the to was what
+	where why won`)
 
 // synonyms translates the words of other products, and of everyday speech, into those of the manual.
 var synonyms = map[string]string{
 	"server": "host", "machine": "host", "vm": "host", "db": "database", "master": "primary", "standby": "replica", "secondary": "replica",
 	"slave": "replica", "email": "mail", "postgres": "postgresql", "cert": "certificate", "ssl": "tls", "forgot": "forgotten",
-	"dead": "down", "offline": "down",
+	"dead": "down", "died": "down", "offline": "down",
+	"t": "not", // the end of "won't" and "doesn't"
 }
 
 // Search returns the pages that have a section with all or most of the words, best first. It ignores case, punctuation, filler words
