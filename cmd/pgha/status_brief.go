@@ -258,10 +258,12 @@ func describeBackups(s api.Status) string {
 		return b.OffText()
 	case b.LastFull == nil || b.Last == nil:
 		return "the first one is not complete yet"
-	case len(b.Disks) > 0:
-		return "last " + api.Age(s.At.Sub(b.Last.Ended)) + " ago, on these hosts only"
 	}
-	return "last " + api.Age(s.At.Sub(b.Last.Ended)) + " ago, off-site"
+	last := fmt.Sprintf("last %s backup %s ago", b.Last.Kind(), api.Age(s.At.Sub(b.Last.Ended)))
+	if len(b.Disks) > 0 {
+		return last + ", on these hosts only"
+	}
+	return last + ", off-site"
 }
 
 // pageAddress returns the address of the primary's web page, or else that of the node that was asked.
