@@ -16,16 +16,16 @@ type section struct {
 
 var notInAnchors = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
 
-// sectionsByPage holds the sections of all pages. A lookup of a section's name visits each page.
-var sectionsByPage = sync.OnceValue(func() map[string][]section {
-	all := map[string][]section{}
+// sectionsByPage splits each page when it is first needed. Every start of pgha looks up a few sections, and a search reads all pages.
+var sectionsByPage = sync.OnceValue(func() map[string]func() []section {
+	all := map[string]func() []section{}
 	for _, file := range pagePaths() {
-		all[file] = splitAtHeadings(file)
+		all[file] = sync.OnceValue(func() []section { return splitAtHeadings(file) })
 	}
 	return all
 })
 
-func readSections(file string) []section { return sectionsByPage()[file] }
+func readSections(file string) []section { return sectionsByPage()[file]() }
 
 func splitAtHeadings(file string) []section {
 	data, _ := pages.ReadFile(file) // listed by pagePaths; cannot fail

@@ -47,7 +47,10 @@ func showHelp(c *cli.Context) error {
 	if len(strings.Join(words, " ")) > maxTopicBytes {
 		return fmt.Errorf("the topic is longer than %d bytes: use fewer words", maxTopicBytes)
 	}
-	text := cmp.Or(explainTopic(c.App, words), searchManual(words))
+	text := explainTopic(c.App, words)
+	if text == "" {
+		text = searchManual(words)
+	}
 	if text == "" {
 		return unknownTopicError(c.App, words)
 	}
