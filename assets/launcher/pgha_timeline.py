@@ -24,7 +24,10 @@ def rule(ha: Any, name: str) -> int:
 
 
 def reserve(wal_dir: str, current: int, first_free: int) -> None:
-    """Clients wait meanwhile, so only the directory is synced. A power cut can leave a placeholder empty, which means the same."""
+    """Clients wait meanwhile, so only the directory is synced. A power cut can leave a placeholder empty, which means the same.
+
+    On a replica that has been streaming, the daemon has already written all but the first.
+    """
     for timeline in range(current + 1, first_free):
         path = Path(wal_dir, history_name(timeline))
         if not path.exists():

@@ -9,12 +9,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 
 	"pgha/api"
 	"pgha/tests/kit/clustertest"
+	"pgha/tests/kit/must"
 	"pgha/tests/kit/safety"
 	"pgha/tests/kit/testbed"
 )
@@ -257,10 +259,28 @@ func (r *recoveryRig) testLostNodesRejoin(t *testing.T) {
 		t.Errorf("%s leads, not %s", leader, r.survivor)
 	}
 	r.checkNoLostCommits(t, r.survivor)
-	// Otherwise the new replica's first promotion would write the files of the skipped timelines, while clients wait.
-	const countHistoryFiles = "SELECT count(*) FROM pg_ls_dir('pg_wal') name WHERE name LIKE '%.history'"
-	if got, want := r.Query(t, r.lost, countHistoryFiles, "--node", r.lost), r.Query(t, r.survivor, countHistoryFiles); got != want {
-		t.Errorf("the new replica has %s history files, and the primary %s", got, want)
+	r.checkFirstPromotionWritesFewFiles(t)
+}
+
+// checkFirstPromotionWritesFewFiles switches over to the node that has joined. Clients would wait for the files of the skipped timelines.
+func (r *recoveryRig) checkFirstPromotionWritesFewFiles(t *testing.T) {
+	countFiles := func() int {
+		const countSQL = "SELECT count(*) FROM pg_ls_dir('pg_wal') name WHERE name LIKE '%.history'"
+		count, err := strconv.Atoi(r.Query(t, r.lost, countSQL, "--node", r.lost))
+		must.Succeed(t, err)
+		return count
+	}
+	var before int
+	r.until(t, "the history files of the skipped timelines", func() error {
+		if before = countFiles(); before < 90 {
+			return fmt.Errorf("%s has %d", r.lost, before)
+		}
+		return nil
+	})
+	r.MustRun(t, r.survivor, "switchover", "--yes")
+	r.AwaitHealthy(t)
+	if written := countFiles() - before; written > 20 {
+		t.Errorf("the first promotion of %s wrote %d history files", r.lost, written)
 	}
 }
 
