@@ -34,9 +34,7 @@ func (m *Manager) Restart(ctx context.Context) error {
 
 // Checkpoint does the work of a shutdown of the local PostgreSQL in advance, and reports its progress to ctx.
 func (m *Manager) Checkpoint(ctx context.Context) error {
-	if err := maintain.FillSegment(ctx, m.n.ConnectLocalPostgres); err != nil {
-		m.n.Log.Info("the shutdown may take a little longer", "err", err)
-	}
+	maintain.FillSegment(ctx, m.n.Log, m.n.ConnectLocalPostgres)
 	c, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return fmt.Errorf("connect to PostgreSQL: %w", err)

@@ -193,9 +193,7 @@ func (k *Keeper) quiesce(ctx context.Context, c *pgx.Conn) error {
 		return nil
 	}
 	// Busy clients may have begun another segment since the checkpoint.
-	if err := maintain.FillSegment(ctx, k.n.ConnectLocalPostgres); err != nil {
-		k.n.Log.Info("the shutdown may take a little longer", "err", err)
-	}
+	maintain.FillSegment(ctx, k.n.Log, k.n.ConnectLocalPostgres)
 	k.holdFloating(ctx, p)
 	// PgBouncer needs up to a third of a second, so empty it once while clients still run. The second call has almost nothing
 	// left to close.

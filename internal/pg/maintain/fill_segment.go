@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -29,7 +30,14 @@ const fillSQL = `SELECT set_config('synchronous_commit', 'on', true), pg_logical
 //
 // With archive_mode on, a shutdown pads that segment, syncs it and sends all of it to the replica, while clients wait. This does the
 // same work while they can still write. A checkpoint that follows also creates the next segment, which the shutdown would have to.
-func FillSegment(ctx context.Context, connect func(context.Context) (*pgx.Conn, error)) error {
+// A failure is only logged, because the stop works without the filling.
+func FillSegment(ctx context.Context, log *slog.Logger, connect func(context.Context) (*pgx.Conn, error)) {
+	if err := fillSegment(ctx, connect); err != nil {
+		log.Info("the shutdown may take a little longer", "err", err)
+	}
+}
+
+func fillSegment(ctx context.Context, connect func(context.Context) (*pgx.Conn, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, fillTimeout)
 	defer cancel()
 	conn, err := connect(ctx) // a session of its own, because the timeout closes it

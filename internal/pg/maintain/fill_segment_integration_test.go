@@ -15,7 +15,7 @@ import (
 )
 
 func (s server) fillSegment(t *testing.T) error {
-	return FillSegment(t.Context(), func(ctx context.Context) (*pgx.Conn, error) { return s.local().Open(ctx, "postgres", nil) })
+	return fillSegment(t.Context(), func(ctx context.Context) (*pgx.Conn, error) { return s.local().Open(ctx, "postgres", nil) })
 }
 
 func (s server) streamingStandby(t *testing.T) server {
