@@ -89,7 +89,7 @@ func explainCheck(c *cli.Context) error {
 	case 1:
 		check, err := doctor.Find(c.Args().First())
 		if err == nil {
-			doctor.Explain(c.App.Writer, check)
+			showMarkdown(c.Context, c.App.Writer, check.Explain())
 		}
 		return err
 	}

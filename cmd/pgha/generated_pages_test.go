@@ -200,7 +200,7 @@ func checksPage() string {
 			group = c.Group
 			fmt.Fprintf(&page, "\n## Checks: %s\n", group)
 		}
-		fmt.Fprintf(&page, "\n%s", markdownEscaper.Replace(describeCheck(c)))
+		fmt.Fprintf(&page, "\n%s", markdownEscaper.Replace(c.Explain()))
 	}
 	return page.String()
 }

@@ -75,16 +75,12 @@ func explainTopic(app *cli.App, words []string) string {
 	topic := strings.Join(words, "-")
 	text := docs.Find(cmp.Or(alertRunbooks()[topic], topic))
 	if check, err := doctor.Find(topic); err == nil {
-		text += "\n## The check in pgha doctor\n\n" + describeCheck(check)
+		text += "\n## The check in pgha doctor\n\n" + check.Explain()
 	}
 	if text != "" && isCommandPath(app.Commands, words) {
 		text += "\nFor the options of the command, run `pgha " + strings.Join(words, " ") + " --help`.\n"
 	}
 	return strings.TrimLeft(text, "\n")
-}
-
-func describeCheck(c doctor.Check) string {
-	return fmt.Sprintf("`%s` checks %s.\n\n* Why it matters: %s\n* How to fix it: %s\n", c.ID, c.Subject, c.Impact, c.Remedy)
 }
 
 // searchManual returns a list of the pages that best match the words, or "".

@@ -97,14 +97,15 @@ func summaryText(r Report) string {
 	return "Found " + api.AndList(parts) + "."
 }
 
-// Explain writes a check's subject, impact and remedy.
-func Explain(w io.Writer, c Check) {
-	where := "the cluster"
+// Explain returns a check's subject, impact and remedy in Markdown.
+func (c Check) Explain() string {
+	where := "once for the cluster"
 	switch {
 	case c.dataOnly:
-		where = "each data node"
+		where = "on each data node"
 	case c.node != nil:
-		where = "each node"
+		where = "on each node"
 	}
-	fmt.Fprintf(w, "%s: %s (%s)\n\nWhy it matters  %s\nHow to fix it  %s\n", c.ID, c.Subject, where, c.Impact, c.Remedy)
+	return fmt.Sprintf("`%s` checks %s. It runs %s.\n\n* Why it matters: %s\n* How to fix it: %s\n",
+		c.ID, c.Subject, where, c.Impact, c.Remedy)
 }
