@@ -26,8 +26,9 @@ func (d *Daemon) cpuPriorityJob() schedule.Job {
 	}
 }
 
-// Garbage collector targets. In an idle daemon most of the heap would be garbage; in a busy one, CPU time matters more than memory.
-const idleGCPercent, busyGCPercent = 50, 150
+// Garbage collector targets. A busy daemon trades more memory for CPU time. Half of the idle target would save 8 MB, and make the
+// collector a twelfth of an idle daemon's CPU time.
+const idleGCPercent, busyGCPercent = 100, 150
 
 var initialMaxProcs = runtime.GOMAXPROCS(0)
 
