@@ -280,7 +280,7 @@ else
 	@$(AS_ROOT) bin/install-packages $(BENCH_PACKAGES)
 	$(GO) build -buildvcs=false -o bin/bench ./tests/tools/bench
 	@$(AS_ROOT) env PGHA_BIN=$(abspath $(BIN)) \
-		ROWS="$(ROWS)" RUNS=$(RUNS) SYSTEMS="$(SYSTEMS)" PROFILE="$(PROFILE)" KEEP=$(KEEP) SIZE=$(SIZE) bin/bench
+		ROWS="$(ROWS)" RUNS=$(RUNS) SYSTEMS="$(SYSTEMS)" PROFILE="$(PROFILE)" KEEP=$(KEEP) bin/bench
 endif
 
 azure: ## validate contrib/azure and plan it with a mocked provider; needs tofu or micromamba

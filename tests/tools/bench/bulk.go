@@ -141,7 +141,7 @@ func requireFullCheck(result api.RestoreCheck) error {
 }
 
 func (r *bulkRun) join(ctx context.Context) error {
-	if err := r.pgha.join(ctx, joinHost); err != nil {
+	if err := r.pgha.join(ctx, sourceHost, joinHost); err != nil {
 		return err
 	}
 	return r.awaitTrue(ctx, sourceHost, hasSyncReplicaSQL)

@@ -14,7 +14,6 @@
 //     The groups cloud and growth need only one run, and name their own builds.
 //   - The page names the build of its newest result, and labels each result of another build.
 //
-// ROWS selects the scenarios, RUNS the repetitions, SYSTEMS the systems ("pgha", "stock", "tuned"), and SIZE the size in GB for
-// ROWS=scale. PGHA_BIN is the binary and PROFILE its profile. KEEP=1 keeps host logs and client histories. The command needs root and
-// the packages that make bench installs.
+// ROWS selects the scenarios, RUNS the repetitions, and SYSTEMS the systems ("pgha", "stock", "tuned"). PGHA_BIN is the binary and
+// PROFILE its profile. KEEP=1 keeps host logs and client histories. The command needs root and the packages that make bench installs.
 package main

@@ -101,3 +101,16 @@ func (h *harness) bringUp(ctx context.Context, name string, hosts []string) (*cl
 }
 
 func (h *harness) close() error { return h.dropOthers("") }
+
+// deleteData frees the disk space of the databases and backups. The logs remain.
+func (c *cluster) deleteData() error {
+	images, err := filepath.Glob(filepath.Join(c.dir, "hosts", "*.img"))
+	errs := []error{err, os.RemoveAll(c.repoDir())}
+	for _, image := range images {
+		errs = append(errs, os.Remove(image))
+	}
+	for _, h := range c.hosts().Hosts() {
+		errs = append(errs, os.RemoveAll(filepath.Join(h.Host.Dir(), "lib")))
+	}
+	return errors.Join(errs...)
+}

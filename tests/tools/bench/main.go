@@ -49,8 +49,7 @@ type options struct {
 	scenarios   []scenario
 	quiet, path bool
 	profile     string // of pgha, if not the default
-	scaleSteps  []string
-	sizeGB      int // size of the large database
+	scaleSteps  []scaleStep
 	runs        int
 	keep        bool // keep host logs and client histories
 
@@ -114,7 +113,7 @@ func readOptions(ctx context.Context) (options, error) {
 				o.large = append(o.large, chosen...)
 				continue
 			}
-			if steps := stepNames(name); len(steps) > 0 {
+			if steps := scaleStepsNamed(name); len(steps) > 0 {
 				o.scaleSteps = append(o.scaleSteps, steps...)
 				continue
 			}
@@ -140,15 +139,11 @@ func readOptions(ctx context.Context) (options, error) {
 			return o, fmt.Errorf("RUNS is %q, and no number of runs", runs)
 		}
 	}
-	var err error
-	o.sizeGB, err = cloneSize()
-	if err != nil {
-		return o, err
-	}
 	packages := []string{"patroni", "haproxy", "pgbackrest"}
 	if len(o.packageSystems()) > 0 {
 		packages = append(packages, "etcd-server")
 	}
+	var err error
 	o.environment, err = describeEnvironment(ctx, o.bin, packages)
 	return o, err
 }
@@ -177,7 +172,10 @@ func describeEnvironment(ctx context.Context, bin string, packages []string) (st
 var errNoPostgres = errors.New("no PostgreSQL is installed")
 
 func rowNames() []string {
-	names := append([]string{idleCluster, costRow, quietRow, pathRow, stressRow, scaleRow, busyProfile, clientsRow}, stepNames(scaleRow)...)
+	names := []string{idleCluster, costRow, quietRow, pathRow, stressRow, scaleRow, busyProfile, clientsRow}
+	for _, s := range scaleSteps {
+		names = append(names, s.name)
+	}
 	for _, r := range busyRows {
 		names = append(names, r.name)
 	}

@@ -168,9 +168,6 @@ func (w *workload) awaitServed(ctx context.Context, anyNode bool) error {
 	})
 }
 
-// errNotServed means that clients failed even before the fault.
-var errNotServed = errors.New("clients are not served without any fault")
-
 // applySettings gives the cluster a scenario's replication mode and profile, and waits until it is healthy.
 func (c *cluster) applySettings(ctx context.Context, f scenario) (primary string, err error) {
 	primary, err = c.awaitHealthy(ctx)
@@ -198,8 +195,7 @@ func (c *cluster) applySettings(ctx context.Context, f scenario) (primary string
 
 // measure injects a fault once and returns its effect on clients. A failure to recover is a result, not an error.
 func (c *cluster) measure(parent context.Context, f scenario) (Run, error) {
-	timeout := cmp.Or(c.runTimeout, waitTimeout)
-	ctx, cancel := context.WithTimeoutCause(parent, timeout, fmt.Errorf("not within %s", timeout))
+	ctx, cancel := context.WithTimeoutCause(parent, waitTimeout, fmt.Errorf("not within %s", waitTimeout))
 	defer cancel()
 	primary, err := c.applySettings(ctx, f)
 	if err != nil {
@@ -220,7 +216,7 @@ func (c *cluster) measure(parent context.Context, f scenario) (Run, error) {
 	}
 	defer w.stop()
 	if err := w.awaitServed(ctx, false); err != nil {
-		return Run{}, fmt.Errorf("%w: %w", errNotServed, err)
+		return Run{}, fmt.Errorf("clients are not served without any fault: %w", err)
 	}
 	r := Run{System: c.name, Row: f.name, Date: time.Now().UTC()}
 	if c.demand.clients > 0 {

@@ -85,6 +85,7 @@ func (r results) parts() []part {
 		{pathRow, r.pathSection()}, {pricePart, r.priceTable()}, {quietRow, r.quietSection()}, {costRow, r.costTable()},
 		{stressRow, r.stressTable()}, {scaleRow, r.scaleSection()}, {ratesRow, r.rateTable()},
 		{cloudGroup, r.cloudSection()}, {growthGroup, r.growthSection()}, {headlinePart, r.headlineTable()},
+		{switchoverPart, r.switchoverTable()},
 	}
 }
 

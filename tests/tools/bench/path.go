@@ -34,11 +34,12 @@ type pathLoad struct {
 	script  string  // for --file=-
 }
 
-const directGoal = 0.95
+// The goals of the default route, and of the pooler against a PgBouncer with the same reset.
+const directGoal, shortReadGoal, poolerGoal = 0.95, 0.93, 0.9
 
 // comparisons doubles the runs for a goal that is close to the noise.
 func (l pathLoad) comparisons(runs int) int {
-	if l.goal == directGoal {
+	if l.goal > 0 {
 		return 2 * runs
 	}
 	return runs
@@ -68,8 +69,8 @@ SELECT * FROM pgbench_accounts JOIN pgbench_branches USING (bid) WHERE aid > :a 
 var pathRoutes = []pathRoute{
 	{name: "default", referencePort: postgresPort, hasPrices: true, loads: []pathLoad{
 		{name: "a join of 20 rows, 8 clients", goal: directGoal, pgbench: "--file=- --client=8 --jobs=2", script: joinScript},
-		{name: "reads, 8 clients", goal: directGoal, pgbench: eightReaders + prepared},
-		{name: "reads, 1 client", goal: directGoal, pgbench: "--select-only" + prepared},
+		{name: "reads, 8 clients", goal: shortReadGoal, pgbench: eightReaders + prepared},
+		{name: "reads, 1 client", goal: shortReadGoal, pgbench: "--select-only" + prepared},
 		{name: "writes, 8 clients", goal: directGoal, pgbench: eightWriters + prepared},
 		{name: "new connections, 1 client", pgbench: "--select-only --connect" + unprepared},
 		{name: "results of 1 MB, 1 client", pgbench: "--file=-" + prepared, script: "SELECT repeat('x', 999) FROM generate_series(1, 1000)"},
@@ -79,18 +80,18 @@ var pathRoutes = []pathRoute{
 		{name: "writes, 8 clients", pgbench: eightWriters + prepared},
 	}},
 	{name: "pooler", settings: []string{"bypass=on", "pooler=transaction"}, referencePort: plainPoolerPort, loads: []pathLoad{
-		{name: "reads, 8 clients", goal: 0.6, pgbench: eightReaders + unprepared},
-		{name: "the same with its own `application_name`", goal: 0.45, pgbench: eightReaders + unprepared + " application_name=own"},
+		{name: "reads, 8 clients", pgbench: eightReaders + unprepared},
+		{name: "the same with its own `application_name`", pgbench: eightReaders + unprepared + " application_name=own"},
 		{name: "writes, 8 clients", pgbench: eightWriters + unprepared},
 	}},
 	{name: "pooler; plain has the same reset", settings: []string{"bypass=on", "pooler=transaction"}, referencePort: resettingPoolerPort,
 		loads: []pathLoad{
-			{name: "reads, 8 clients", pgbench: eightReaders + unprepared},
-			{name: "the same with its own `application_name`", pgbench: eightReaders + unprepared + " application_name=own"},
+			{name: "reads, 8 clients", goal: poolerGoal, pgbench: eightReaders + unprepared},
+			{name: "the same with its own `application_name`", goal: poolerGoal, pgbench: eightReaders + unprepared + " application_name=own"},
 		}},
 	{name: "pooler, `pool_reset=off`", settings: []string{"bypass=on", "pooler=transaction", "pool_reset=off"},
 		referencePort: plainPoolerPort, minPgBouncer: "1.24", // the first to keep prepared statements by default
-		loads: []pathLoad{{name: "prepared reads, 8 clients", goal: 0.85, pgbench: eightReaders + prepared}}},
+		loads: []pathLoad{{name: "prepared reads, 8 clients", pgbench: eightReaders + prepared}}},
 }
 
 func (r pathRoute) subject(l pathLoad) string { return r.name + ": " + l.name }

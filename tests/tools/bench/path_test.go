@@ -16,7 +16,7 @@ func TestPathGoals(t *testing.T) {
 		costs := pathCosts(route.subject(route.loads[i]), second(transactions), second(1000), second(1010))
 		r.Costs = append(r.Costs, options{}.label("pgha", costs)...)
 	}
-	for _, want := range []string{"| 0.80 | 0.95: **missed** | 1.01 | 1000/s | 2500 / 2000 µs |", "| 0.96 | 0.95 |"} {
+	for _, want := range []string{"| 0.80 | 0.95: **missed** | 1.01 | 1000/s | 2500 / 2000 µs |", "| 0.96 | 0.93 |"} {
 		if text := r.pathSection(); !strings.Contains(text, want) {
 			t.Errorf("the section lacks %q:%s", want, text)
 		}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"pgha/api"
@@ -68,7 +69,7 @@ func (s *pghaSystem) up(ctx context.Context) (err error) {
 	}
 	writable := time.Now()
 	for _, h := range s.hostNames[1:] {
-		if err := s.join(ctx, h); err != nil {
+		if err := s.join(ctx, s.hostNames[0], h); err != nil {
 			return err
 		}
 	}
@@ -88,13 +89,24 @@ func (s *pghaSystem) up(ctx context.Context) (err error) {
 	return err
 }
 
-// join adds host to the first host's cluster.
-func (s *pghaSystem) join(ctx context.Context, host string) error {
+// rejoin boots a host that is off, erases its node, and adds it to member's cluster.
+func (s *pghaSystem) rejoin(ctx context.Context, member, host string) error {
+	if err := s.Host(host).PowerOn(ctx); err != nil {
+		return err
+	}
+	if _, err := s.Pgha(ctx, host, "reset", "--yes"); err != nil {
+		return err
+	}
+	return s.join(ctx, member, host)
+}
+
+// join adds host to member's cluster.
+func (s *pghaSystem) join(ctx context.Context, member, host string) error {
 	var role []string
 	if host == witness {
 		role = []string{"--witness"}
 	}
-	out, err := s.Pgha(ctx, s.hostNames[0], append([]string{"token", "create", "--json"}, role...)...)
+	out, err := s.Pgha(ctx, member, append([]string{"token", "create", "--json"}, role...)...)
 	if err != nil {
 		return err
 	}
@@ -229,4 +241,16 @@ func sleep(ctx context.Context, d time.Duration) error {
 func (s *pghaSystem) restart(ctx context.Context, host string) error {
 	_, err := s.Pgha(ctx, host, "upgrade", "--restart")
 	return err
+}
+
+// runJSON runs a pgha command on a host and decodes its output.
+func (s *pghaSystem) runJSON(ctx context.Context, host string, v any, args ...string) error {
+	out, err := s.Pgha(ctx, host, args...)
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal([]byte(out), v); err != nil {
+		return fmt.Errorf("read what pgha %s answers: %w", strings.Join(args, " "), err)
+	}
+	return nil
 }

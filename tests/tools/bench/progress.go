@@ -43,7 +43,7 @@ func loadProgress(o options) (*progress, error) {
 	for _, r := range o.large {
 		program = append(program, r.name...)
 	}
-	program = fmt.Append(program, o.quiet, o.path, o.runs, o.scaleSteps, o.sizeGB, o.systems, o.profile)
+	program = fmt.Append(program, o.quiet, o.path, o.runs, o.scaleSteps, o.systems, o.profile)
 	p := &progress{dir: filepath.Join(cacheDir, fmt.Sprintf("bench-%.6x", sha256.Sum256(program)))}
 	if err := os.MkdirAll(p.dir, 0o755); err != nil {
 		return nil, fmt.Errorf("make directory of progress: %w", err)

@@ -23,7 +23,7 @@ const (
 	figureBackup, figurePlainBackup   = "backup_rate", "plain_backup_rate"
 	figureRestore, figurePlainRestore = "restore_rate", "plain_restore_rate"
 	figureVerify, figurePlainVerify   = "verify_rate", "plain_verify_rate"
-	figureCompressedBackup            = "compressed_backup_rate"
+	figurePgBackRest                  = "plain_pgbackrest_rate"
 )
 
 // figureCompression is the database's size divided by that of pgha's backup.
@@ -32,7 +32,7 @@ const figureCompression = "compression"
 // cpuSuffix turns the figure of a rate into that of the machine's CPU seconds during the operation.
 const cpuSuffix = "_cpu_seconds"
 
-// measureRates runs each operation with pgha and with PostgreSQL's own programs.
+// measureRates runs each operation with pgha and with its reference.
 func (c *cluster) measureRates(ctx context.Context, primary string) (figures, error) {
 	size, err := c.queryNumber(ctx, primary, databaseSizeSQL)
 	if err != nil {
@@ -45,6 +45,7 @@ func (c *cluster) measureRates(ctx context.Context, primary string) (figures, er
 		}
 	}
 	backup, restored := c.baseBackupDir(), c.baseBackupDir()+"-restored"
+	reference := plainPgBackRest{c, restored}
 	f := figures{}
 	for _, step := range []struct {
 		figure string // empty if the step is not timed
@@ -65,10 +66,9 @@ func (c *cluster) measureRates(ctx context.Context, primary string) (figures, er
 		// pgha reads both nodes at once, and they share this machine's disk. So pg_checksums reads two copies too.
 		{"", func() error { return c.recoverCopy(ctx, backup) }},
 		{figurePlainVerify, func() error { return c.verifyCopies(ctx, backup, restored) }},
-		{"", func() error { return errors.Join(os.RemoveAll(backup), os.RemoveAll(restored)) }},
-		{figureCompressedBackup, func() error {
-			return c.baseBackup(ctx, primary, "--format=tar", "--compress=client-zstd:level=1,workers=2")
-		}},
+		{"", func() error { return reference.start(ctx) }},
+		{figurePgBackRest, func() error { return reference.run(ctx, "--type=full", "backup") }},
+		{"", func() error { return reference.stop(ctx) }},
 	} {
 		if step.figure == "" {
 			err = step.do()
@@ -79,7 +79,7 @@ func (c *cluster) measureRates(ctx context.Context, primary string) (figures, er
 			return nil, err
 		}
 	}
-	return f, os.RemoveAll(backup)
+	return f, errors.Join(os.RemoveAll(backup), os.RemoveAll(restored))
 }
 
 // measureColdRate runs an operation on mb megabytes that are not cached.

@@ -13,8 +13,8 @@ type rateComparison struct {
 }
 
 var rateComparisons = []rateComparison{
-	{"`pgha backup now --full`", figureBackup, "`pg_basebackup`", figurePlainBackup, 1.2},
-	{"`pgha backup now --full`", figureBackup, "`pg_basebackup` with zstd", figureCompressedBackup, 0},
+	{"`pgha backup now --full`", figureBackup, "plain pgBackRest", figurePgBackRest, 1.15},
+	{"`pgha backup now --full`", figureBackup, "`pg_basebackup`", figurePlainBackup, 0},
 	{"`pgha restore --to latest --beside`", figureRestore, "`cp` and recovery", figurePlainRestore, 0},
 	{"`pgha doctor --data`", figureVerify, "`pg_checksums`", figurePlainVerify, 1.5},
 }
@@ -53,12 +53,12 @@ func (r results) rateTable() string {
 }
 
 func (r results) backupCostNote() string {
-	if len(r.rates(figureCompression)) == 0 {
+	if len(r.rates(figurePgBackRest)) == 0 {
 		return ""
 	}
 	cpu := func(figure string) float64 { return r.rates(figure + cpuSuffix).median() }
 	return fmt.Sprintf("\nThe database has %.0f MB, which is %.1f times the size of pgha's backup.\n"+
-		"The machine used %.1f s of CPU time during that backup, %.1f s during `pg_basebackup`, and %.1f s with zstd.\n",
+		"The machine used %.1f s of CPU time during that backup, %.1f s with plain pgBackRest, and %.1f s with `pg_basebackup`.\n",
 		r.rates(figureDatabaseMB).median(), r.rates(figureCompression).median(),
-		cpu(figureBackup), cpu(figurePlainBackup), cpu(figureCompressedBackup))
+		cpu(figureBackup), cpu(figurePgBackRest), cpu(figurePlainBackup))
 }

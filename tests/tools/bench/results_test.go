@@ -292,41 +292,22 @@ func TestProgressAndPublish(t *testing.T) {
 }
 
 func TestScaleSection(t *testing.T) {
-	newRun := func(step, row string, run Run) ScaleRun {
-		run.System, run.Row = "pgha", row
-		return ScaleRun{Step: step, Run: run}
-	}
+	plain, pooled := scaleSteps[0], scaleSteps[1]
 	r := results{ScaleRuns: []ScaleRun{
-		newRun("nodes-5", idleRow, Run{Busy: 0.7}),
-		newRun("nodes-5", "switchover", Run{Gap: 400, Rate: 16, Busy: 0.8}),
-		newRun("nodes-5", "power-off", Run{Gap: 3000, Errors: 4, Rate: 15.8, Busy: 0.82}),
-		newRun("connections-200", "switchover", Run{Gap: 500, Rate: 120, Busy: 1}),
-		newRun("nodes-7", idleRow, Run{Busy: 0.99, Broken: "no room"}),
-		{Step: backupStep, Run: Run{Row: "full", Gap: 210, Errors: 1}, Backup: &Backup{GB: 1, Took: 27.8, MB: 512, Write: 9.5, Slow: 41.2}},
-		{Step: backupStep, Run: Run{Row: "whole", Gap: 30500}, Backup: &Backup{GB: 1, Took: 35}},
-		{Step: cloneStep, Run: Run{Row: cloneStep, Gap: 250}, Clone: &Clone{GB: 10, Took: 90.2, Fenced: 2}},
+		{plain.name, Run{Row: "switchover", Gap: 400, Rate: 333, Busy: 0.8, ClosedSessions: 1000}},
+		{plain.name, Run{Row: "power-off", Gap: 3000, Errors: 4, Rate: 331, Busy: 0.82}},
+		{pooled.name, Run{Row: "switchover", Gap: 500, Rate: 120, Busy: 1, Broken: "no primary"}},
 	}}
 	got := r.scaleSection()
 	for _, want := range []string{
-		"| 5 data nodes | 16 | 16 (16–16) | 70 % | 81 % | 2 | 0.40 s | 0 | 3.00 s | 4 |\n",
-		"| 200 new connections per second | 200 | 120 | – | 100 % | 1 | 0.50 s | 0 | – | – |\n",
-		"| 7 data nodes | 16 | – | 99 % | – | 0 | – | – | – | – |\n",
-		"\n7 data nodes: exceeds the test machine's capacity: no room.\n",
-		"\n| a database of 1 GB, while clients write | duration",
-		"\n| `pgha backup now --full` | 27.8 s | 512 MB | 9.50 ms | 41.2 ms | 0.21 s | 1 |\n",
-		" | 35.0 s | – | 0.00 ms | 0.00 ms | 30.50 s | 0 |\n",
-		"a database of 10 GB under write load, and was in sync after 90 s.",
-		"at most 0.25 s of downtime and 0 errors. There was no failover. **The primary was fenced 2×.**",
+		"| 333 | 332 (331–333) | 81 % | 2 | 0.40 s | 0; sessions closed: 1000 | 3.00 s | 4 |\n",
+		"with the pooler | 333 | 120 | 100 % | 1 | **no recovery** | 0 | – | – |\n",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("it lacks %q:\n%s", want, got)
 		}
 	}
-	if strings.Contains(got, "5 data nodes: ") {
-		t.Errorf("it complains about what was measured well:\n%s", got)
-	}
-	if p := (&progress{results: r}); len(
-		p.pendingScaleTasks(options{scaleSteps: []string{"nodes-5", "nodes-7", cloneStep}, runs: 1})) != 0 {
-		t.Error("it goes on with what is done")
+	if pending := (&progress{results: r}).pendingScaleTasks(options{scaleSteps: scaleSteps, runs: 1}); len(pending) != 1 {
+		t.Errorf("%d runs are pending, want the pooled power-off only", len(pending))
 	}
 }

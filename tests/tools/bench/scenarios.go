@@ -51,12 +51,14 @@ type scenario struct {
 // noticeableGap is the shortest gap that stands out from occasional connect and commit latency.
 const noticeableGap = 200 * time.Millisecond
 
+// The names of the scenarios that switchoverGoals compare.
+const switchoverRow, recoveredSwitchoverRow = "switchover", "switchover-after-recovery"
+
 var scenarios = []scenario{
+	{name: switchoverRow, title: "planned switchover", headline: true, goal: 800 * time.Millisecond, noErrors: true, inject: switchOver},
 	{
-		name: "switchover", title: "planned switchover", headline: true, goal: 800 * time.Millisecond, noErrors: true,
-		inject: func(ctx context.Context, c *cluster, primary string) (func() error, error) {
-			return nil, c.switchover(ctx, primary)
-		},
+		name: recoveredSwitchoverRow, title: "first switchover to a node that joined after a recovery",
+		goal: 800 * time.Millisecond, noErrors: true, pghaOnly: true, setup: recoverAndRejoin, inject: switchOver,
 	},
 	{
 		name: "switchover-busy", title: "switchover with half of the CPUs busy",
@@ -201,6 +203,32 @@ func burnCPUs(ctx context.Context, cpus int) (stop func() error, err error) {
 		cmds = append(cmds, cmd)
 	}
 	return stop, nil
+}
+
+func switchOver(ctx context.Context, c *cluster, primary string) (func() error, error) {
+	return nil, c.switchover(ctx, primary)
+}
+
+// recoverAndRejoin loses the replica and the witness, recovers the quorum on the primary, and joins both hosts as new nodes.
+func recoverAndRejoin(ctx context.Context, c *cluster, primary string) error {
+	s, lost := c.system.(*pghaSystem), []string{otherDataNode(primary), witness}
+	if err := s.PowerOff(lost...); err != nil {
+		return err
+	}
+	err := testbed.Until(ctx, "the recovery of the quorum", func() error {
+		_, err := s.Pgha(ctx, primary, "recover", "quorum", "--yes", "--allow-data-loss")
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for _, host := range lost {
+		if err := s.rejoin(ctx, primary, host); err != nil {
+			return err
+		}
+	}
+	_, err = c.awaitHealthy(ctx)
+	return err
 }
 
 func powerOff(ctx context.Context, c *cluster, primary string) (func() error, error) {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -121,7 +122,7 @@ func setUpBackups(ctx context.Context, c *cluster, primary string) error {
 }
 
 func bulkLoad(ctx context.Context, c *cluster, primary string) (func() error, error) {
-	return nil, c.fill(ctx, primary, 1, repetitiveContent)
+	return nil, c.fillGigabyte(ctx, primary)
 }
 
 // setUpBackupData enables backups, and loads data unless an earlier row did.
@@ -146,4 +147,35 @@ func stressesNamed(name string) []stress {
 		return stresses
 	}
 	return slices.DeleteFunc(slices.Clone(stresses), func(s stress) bool { return s.name != name })
+}
+
+// fillGigabyte writes uncompressed rows of 1 MB, in two sessions.
+func (c *cluster) fillGigabyte(ctx context.Context, host string) error {
+	errs := make([]error, 2)
+	var all sync.WaitGroup
+	for i := range errs {
+		all.Go(func() { errs[i] = c.fillTable(ctx, host, fmt.Sprint("large_", i), 1000/len(errs)) })
+	}
+	all.Wait()
+	syscall.Sync() // keep pending writeback out of the measurement
+	return errors.Join(errs...)
+}
+
+func (c *cluster) fillTable(ctx context.Context, host, table string, megabytes int) error {
+	conn, err := c.session(ctx, host)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	for _, q := range []string{
+		"DROP TABLE IF EXISTS " + table,
+		"CREATE TABLE " + table + " (content text)",
+		"ALTER TABLE " + table + " ALTER content SET STORAGE EXTERNAL",
+		fmt.Sprintf("INSERT INTO %s SELECT repeat(md5(i::text), 31250) FROM generate_series(1, %d) i", table, megabytes),
+	} {
+		if _, err := conn.Exec(ctx, q); err != nil {
+			return fmt.Errorf("fill the database: %w", err)
+		}
+	}
+	return nil
 }

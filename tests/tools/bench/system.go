@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -87,16 +86,11 @@ type cluster struct {
 	system
 	name string
 	ids  atomic.Int64
-	// async, instant and pooled track the current replication mode, profile and pooler setting.
-	async   bool
-	instant bool
-	pooled  bool
-	demand  demand
-	data    dataSet
-	// runTimeout defaults to waitTimeout.
-	runTimeout  time.Duration
-	lastRestore time.Time
-	dir         string // holds the client histories
+	// async and instant track the current replication mode and profile.
+	async, instant bool
+	demand         demand
+	data           dataSet
+	dir            string // holds the client histories
 }
 
 // demand describes the client load. The zero value is the default load.

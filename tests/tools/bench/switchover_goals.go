@@ -1,0 +1,62 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+
+	"pgha/tests/kit/clients"
+)
+
+// switchoverPart is the page's table of the goals for a planned switchover.
+const switchoverPart = "switchover"
+
+// switchoverGoal compares two downtimes, in milliseconds.
+type switchoverGoal struct {
+	title            string
+	value, reference sample
+	limit            float64 // of the ratio of their medians
+}
+
+func (r results) switchoverGoals() []switchoverGoal {
+	idleCluster := gaps(r.runsFor("pgha", switchoverRow))
+	idlePool := func(system string) (millis sample) {
+		for _, seconds := range r.cost(system, figureDowntime, idleSwitchover) {
+			millis = append(millis, 1000*seconds)
+		}
+		return millis
+	}
+	return []switchoverGoal{
+		{"idle cluster ÷ tuned packages", idleCluster, gaps(r.runsFor(tunedSystem, switchoverRow)), 0.25},
+		{"idle pool ÷ tuned packages", idlePool("pgha"), idlePool(tunedSystem), 0.25},
+		{"slowest driver ÷ idle cluster", r.slowestSwitchoverOfClients(), idleCluster, 2},
+		{"first after a recovery ÷ idle cluster", gaps(r.runsFor("pgha", recoveredSwitchoverRow)), idleCluster, 1.2},
+	}
+}
+
+// slowestSwitchoverOfClients returns the runs of the application with the highest median, on any route, with or without the pooler.
+func (r results) slowestSwitchoverOfClients() (slowest sample) {
+	for _, row := range []string{clientsDirect, clientsPooled} {
+		for _, client := range clients.Names() {
+			for _, route := range clients.Routes {
+				runs, _ := r.clientGaps(row, clientKey(client, route, eventSwitchover))
+				if len(slowest) == 0 || runs.median() > slowest.median() {
+					slowest = runs
+				}
+			}
+		}
+	}
+	return slowest
+}
+
+func (r results) switchoverTable() string {
+	var rows strings.Builder
+	for _, g := range r.switchoverGoals() {
+		if len(g.value) == 0 || len(g.reference) == 0 {
+			continue
+		}
+		ratio := g.value.median() / g.reference.median()
+		fmt.Fprintf(&rows, "| %s | %s ÷ %s | %.2f | at most %g%s |\n", g.title,
+			g.value.summary(" s", formatSeconds), g.reference.summary(" s", formatSeconds), ratio, g.limit, missedUnless(ratio <= g.limit))
+	}
+	return table("| downtime of a switchover | measured | ratio | goal |\n|---|--:|--:|---|", rows.String())
+}
