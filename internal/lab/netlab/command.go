@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -27,7 +28,8 @@ func (h *Host) Command(ctx context.Context, path string, args ...string) *exec.C
 		"--no-fork", "-t", strconv.Itoa(h.PID()), "-m", "-n", "-p", "-u", "-i", "--",
 		"/bin/sh", "-c", `"$@"; exit $?`, "sh", "setpriv", "--pdeathsig", "KILL", "--", path,
 	}
-	cmd := exec.CommandContext(ctx, "nsenter", append(argv, args...)...)
+	argv = slices.Concat(h.cgroupWrapper(), []string{"nsenter"}, argv, args)
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8"}
 	cmd.Env = append(cmd.Env, h.lab.env...)
 	if term, ok := os.LookupEnv("TERM"); ok {
@@ -39,6 +41,22 @@ func (h *Host) Command(ctx context.Context, path string, args ...string) *exec.C
 		cmd.Err = h.ErrOff()
 	}
 	return cmd
+}
+
+// SetCgroup makes later commands start in the cgroup with this directory. "" undoes that.
+func (h *Host) SetCgroup(dir string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.cgroup = dir
+}
+
+func (h *Host) cgroupWrapper() []string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.cgroup == "" {
+		return nil
+	}
+	return []string{"/bin/sh", "-c", `echo 0 >"$0/cgroup.procs" && exec "$@"`, h.cgroup}
 }
 
 // Run runs a command inside the host and returns its standard output. Errors include its standard error. Run returns when the

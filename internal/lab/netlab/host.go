@@ -30,6 +30,7 @@ type Host struct {
 
 	mu      sync.Mutex
 	bridge  string
+	cgroup  string    // the directory of the cgroup for commands, or ""
 	running *initProc // nil when off
 }
 

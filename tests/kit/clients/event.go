@@ -16,6 +16,8 @@ import (
 // Event is a fault that meets all applications at once, while they are connected through [Matrix.FirstHost]. Only those with the
 // floating address are always connected through the primary's host.
 type Event struct {
+	// OnlyClient, if set, leaves out the applications of all other clients.
+	OnlyClient string
 	// Prepare runs when all applications write, and Inject right after it.
 	Prepare, Inject func() error
 	// Silent means that the first host answers no packet after Inject. Run checks this.
@@ -51,13 +53,13 @@ const startTimeout = 3 * time.Minute
 func (m *Matrix) Run(ctx context.Context, e Event) ([]Result, error) {
 	ctx, cancel := context.WithCancel(ctx) // ends the processes after an error
 	defer cancel()
-	running, err := m.startAll(ctx, false)
+	running, err := m.startAll(ctx, e.OnlyClient, false)
 	if err != nil {
 		return nil, err
 	}
 	var late []*process
 	if e.NewProcesses {
-		if late, err = m.startAll(ctx, true); err != nil {
+		if late, err = m.startAll(ctx, e.OnlyClient, true); err != nil {
 			return nil, err
 		}
 	}
@@ -118,9 +120,12 @@ func (m *Matrix) Run(ctx context.Context, e Event) ([]Result, error) {
 }
 
 // startAll starts one process of each application and waits until all have loaded their libraries.
-func (m *Matrix) startAll(ctx context.Context, late bool) ([]*process, error) {
+func (m *Matrix) startAll(ctx context.Context, onlyClient string, late bool) ([]*process, error) {
 	var all []*process
 	for _, a := range m.applications {
+		if onlyClient != "" && a.client != onlyClient {
+			continue
+		}
 		p, err := m.start(ctx, a, late)
 		if err != nil {
 			return nil, err

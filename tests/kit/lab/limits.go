@@ -38,8 +38,15 @@ func (h *Host) LimitMemory(extraBytes int64) (undo func() error, err error) {
 }
 
 func (h *Host) limit(controller string, match func(Proc) bool, settings map[string]int64) (undo func() error, err error) {
+	return h.limitIn(h.newCgroup(controller), controller, match, settings)
+}
+
+func (h *Host) newCgroup(controller string) *cgroup {
 	// The underscore prevents a collision with a host's directory.
-	g := &cgroup{mount: filepath.Join(h.lab.dir, controller+"_cgroup-"+h.Name())}
+	return &cgroup{mount: filepath.Join(h.lab.dir, controller+"_cgroup-"+h.Name())}
+}
+
+func (h *Host) limitIn(g *cgroup, controller string, match func(Proc) bool, settings map[string]int64) (undo func() error, err error) {
 	// Only the lab's thread sees the mount.
 	if err := h.lab.RunInSwitch(func() error { return g.limit(h, controller, match, settings) }); err != nil {
 		return nil, errors.Join(fmt.Errorf("limit %s of %s: %w", controller, h.Name(), err), h.lab.RunInSwitch(g.removeLimit))

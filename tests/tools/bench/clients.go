@@ -23,10 +23,14 @@ type clientRow struct {
 }
 
 // Names of clientRows.
-const clientsDirect, clientsPooled, clientsStock, clientsTuned = "clients-direct", "clients-pooled", "clients-stock", "clients-tuned"
+const (
+	clientsDirect, clientsPooled, clientsAlone = "clients-direct", "clients-pooled", "clients-alone"
+	clientsStock, clientsTuned                 = "clients-stock", "clients-tuned"
+)
 
 var clientRows = []clientRow{
-	{clientsDirect, "pgha", "off"}, {clientsPooled, "pgha", "transaction"}, {clientsStock, "stock", ""}, {clientsTuned, tunedSystem, ""},
+	{clientsDirect, "pgha", "off"}, {clientsPooled, "pgha", "transaction"}, {clientsAlone, "pgha", "off"},
+	{clientsStock, "stock", ""}, {clientsTuned, tunedSystem, ""},
 }
 
 func clientRowsNamed(name string) []clientRow {
@@ -35,6 +39,9 @@ func clientRowsNamed(name string) []clientRow {
 
 // The events that the applications meet. New processes start while the primary is silent.
 const eventSwitchover, eventPrimary, eventReplica, eventNewProcess = "switchover", "primary-silent", "replica-silent", "new-process"
+
+// eventAlone is a switchover that meets only one client. Side by side, the clients' logins mostly wait for each other's CPU time.
+const eventAlone = "switchover-alone"
 
 // comparedClient also runs on the stock system.
 const comparedClient = "psycopg2"
@@ -155,6 +162,9 @@ func (p *progress) measureClients(ctx context.Context, h *harness, o options, ro
 			return err
 		}
 	}
+	if row.name == clientsAlone {
+		return p.repeatClientRuns(o, row, func(_ int, run *ClientRun) error { return c.measureEachClientAlone(ctx, matrix.Matrix, run) })
+	}
 	if primary != matrix.FirstHost() {
 		if err := c.switchover(ctx, primary); err != nil {
 			return err
@@ -201,6 +211,27 @@ func (c *cluster) measurePghaClients(ctx context.Context, s *pghaSystem, matrix 
 	})
 	run.add(eventSwitchover, results)
 	return err
+}
+
+// measureEachClientAlone switches over once for each client, in alternating directions.
+func (c *cluster) measureEachClientAlone(ctx context.Context, matrix *clients.Matrix, run *ClientRun) error {
+	for _, client := range clients.Names() {
+		primary, err := c.awaitHealthy(ctx)
+		if err != nil {
+			return err
+		}
+		results, err := matrix.Run(ctx, clients.Event{
+			OnlyClient: client,
+			Prepare:    func() error { return c.requirePrimary(ctx, primary) },
+			Inject:     func() error { return c.switchover(ctx, primary) },
+			Observe:    observeSwitchover, Patience: clientPatience,
+		})
+		if err != nil {
+			return err
+		}
+		run.add(eventAlone, results)
+	}
+	return nil
 }
 
 // measureSilence powers off the first host, which must have the role that the event names, and leaves it off.

@@ -35,7 +35,7 @@ func TestClientSection(t *testing.T) {
 		}
 	}
 	pending := (&progress{results: r}).pendingClientTasks(options{clients: clientRows, systems: []string{"pgha"}, runs: 2})
-	if len(pending) != 1 || pending[0].row != clientsPooled {
-		t.Errorf("two runs need the tasks %v, want only %s", pending, clientsPooled)
+	if len(pending) != 2 || pending[0].row != clientsPooled {
+		t.Errorf("two runs need the tasks %v, want %s and %s", pending, clientsPooled, clientsAlone)
 	}
 }

@@ -28,20 +28,19 @@ func (r results) switchoverGoals() []switchoverGoal {
 	return []switchoverGoal{
 		{"idle cluster ÷ tuned packages", idleCluster, gaps(r.runsFor(tunedSystem, switchoverRow)), 0.25},
 		{"idle pool ÷ tuned packages", idlePool("pgha"), idlePool(tunedSystem), 0.25},
-		{"slowest driver ÷ idle cluster", r.slowestSwitchoverOfClients(), idleCluster, 2},
+		{"slowest driver, alone ÷ idle cluster", r.slowestClient(clientsAlone, eventAlone), idleCluster, 2},
+		{"slowest driver, beside all others ÷ idle cluster", r.slowestClient(clientsDirect, eventSwitchover), idleCluster, 2},
+		{"the same with the pooler", r.slowestClient(clientsPooled, eventSwitchover), idleCluster, 2},
 		{"first after a recovery ÷ idle cluster", gaps(r.runsFor("pgha", recoveredSwitchoverRow)), idleCluster, 1.2},
 	}
 }
 
-// slowestSwitchoverOfClients returns the runs of the application with the highest median, on any route, with or without the pooler.
-func (r results) slowestSwitchoverOfClients() (slowest sample) {
-	for _, row := range []string{clientsDirect, clientsPooled} {
-		for _, client := range clients.Names() {
-			for _, route := range clients.Routes {
-				runs, _ := r.clientGaps(row, clientKey(client, route, eventSwitchover))
-				if len(slowest) == 0 || runs.median() > slowest.median() {
-					slowest = runs
-				}
+// slowestClient returns the runs of the application with the highest median, on any route.
+func (r results) slowestClient(row, event string) (slowest sample) {
+	for _, client := range clients.Names() {
+		for _, route := range clients.Routes {
+			if runs, _ := r.clientGaps(row, clientKey(client, route, event)); runs.median() > slowest.median() {
+				slowest = runs
 			}
 		}
 	}
