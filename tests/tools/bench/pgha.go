@@ -94,7 +94,7 @@ func (s *pghaSystem) rejoin(ctx context.Context, member, host string) error {
 	if err := s.Host(host).PowerOn(ctx); err != nil {
 		return err
 	}
-	if _, err := s.Pgha(ctx, host, "reset", "--yes"); err != nil {
+	if _, err := s.Pgha(ctx, host, "reset", "--yes", "--force"); err != nil {
 		return err
 	}
 	return s.join(ctx, member, host)

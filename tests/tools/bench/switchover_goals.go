@@ -28,17 +28,19 @@ func (r results) switchoverGoals() []switchoverGoal {
 	return []switchoverGoal{
 		{"idle cluster ÷ tuned packages", idleCluster, gaps(r.runsFor(tunedSystem, switchoverRow)), 0.25},
 		{"idle pool ÷ tuned packages", idlePool("pgha"), idlePool(tunedSystem), 0.25},
-		{"slowest driver, alone ÷ idle cluster", r.slowestClient(clientsAlone, eventAlone), idleCluster, 2},
-		{"slowest driver, beside all others ÷ idle cluster", r.slowestClient(clientsDirect, eventSwitchover), idleCluster, 2},
-		{"the same with the pooler", r.slowestClient(clientsPooled, eventSwitchover), idleCluster, 2},
+		{"slowest driver alone, through a list of hosts or a load balancer ÷ idle cluster",
+			r.slowestClient(clientsAlone, eventAlone, clients.HostList, clients.LoadBalancer), idleCluster, 2},
+		{"the same through a floating address", r.slowestClient(clientsAlone, eventAlone, clients.Floating), idleCluster, 2},
+		{"slowest driver beside all others ÷ idle cluster", r.slowestClient(clientsDirect, eventSwitchover, clients.Routes...), idleCluster, 2},
+		{"the same with the pooler", r.slowestClient(clientsPooled, eventSwitchover, clients.Routes...), idleCluster, 2},
 		{"first after a recovery ÷ idle cluster", gaps(r.runsFor("pgha", recoveredSwitchoverRow)), idleCluster, 1.2},
 	}
 }
 
-// slowestClient returns the runs of the application with the highest median, on any route.
-func (r results) slowestClient(row, event string) (slowest sample) {
+// slowestClient returns the runs of the application with the highest median.
+func (r results) slowestClient(row, event string, routes ...clients.Route) (slowest sample) {
 	for _, client := range clients.Names() {
-		for _, route := range clients.Routes {
+		for _, route := range routes {
 			if runs, _ := r.clientGaps(row, clientKey(client, route, event)); runs.median() > slowest.median() {
 				slowest = runs
 			}
