@@ -70,7 +70,7 @@ PYTHON = $(filter-out ./assets/patroni_hook.py ./assets/patroni_launcher.py ./te
 PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/test_[^/]*$$|_test\.py$$')
 
 .DEFAULT_GOAL := help
-.PHONY: help install package release build demo unit test test-slow test-full test-clusters test-extended scenario race ubuntu newest major soak lifetime churn recovery scan bench fuzz \
+.PHONY: help install package release build demo unit test test-slow test-full test-clusters test-extended scenario race ubuntu newest major soak endurance lifetime churn recovery scan bench fuzz \
 	broken-hosts azure host-events sites drill screenshot go-version system test-deps full-deps extended-deps deps \
 	check fmt-check compile-tests lint lint-python lint-workflows vulncheck clean
 
@@ -240,7 +240,12 @@ broken-hosts: deps build ## break each file, package, unit, port and role of boo
 	PGHA_CASES='$(value CASES)' PGHA_SHARD=$(SHARD) PGHA_RESULTS=$(abspath $(RESULTS)) \
 		$(GO_TEST) -tags $(ALL_TAGS) -timeout 48h -v -run TestBrokenHosts ./tests/suites/systemd
 
-soak: deps build lifetime ## run make lifetime, inject every fault 20 times (ROUNDS) and write docs/design/FAULTS.md
+MINUTES ?= 120
+
+endurance: deps build ## repeat faults and routine work on the same daemons, and record their memory and descriptors (MINUTES)
+	PGHA_MINUTES=$(MINUTES) $(GO_TEST) -tags $(ALL_TAGS) -timeout 0 -v -run TestEndurance ./tests/suites/faults
+
+soak: deps build endurance lifetime ## run make endurance and make lifetime, inject every fault 20 times (ROUNDS), write docs/design/FAULTS.md
 	PGHA_SCHEDULES=$(SCHEDULES) PGHA_FIRST=$$(date +%s)00000 $(GO) test -tags full -timeout 48h -v -run Simulation ./internal/gate
 	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -tags full -race -timeout 48h $(ROOT_EXEC) -v -run TestFaults ./tests/suites/faults
 	PGHA_BIN=$(abspath $(BIN)) PGHA_TIMES=$(ROUNDS) $(GO) test -tags full -timeout 12h $(ROOT_EXEC) -v -run TestInstant ./tests/suites/faults

@@ -36,7 +36,7 @@ jobs:
           - demo test test-slow SYSTEM=trixie
           - demo test test-slow SYSTEM=testing
           - bench SYSTEM=trixie RUNS=3 ROWS=switchover,power-off,quiet,path,rates SYSTEMS=pgha,tuned
-          - soak ROUNDS=1 SEEDS=3 SCHEDULES=500000
+          - soak MINUTES=20 ROUNDS=1 SEEDS=3 SCHEDULES=500000
           - race
           - newest
           - fuzz

@@ -22,7 +22,7 @@ import (
 const (
 	smallNodeMemory, smallWitnessMemory = 640 << 20, 192 << 20
 	// smallNodeRAM is the most that Linux reports on a VM with 1 GB. pgha sizes PostgreSQL for it.
-	smallNodeRAM = "980MB"
+	smallNodeRAM, smallNodeBuffersMB = "980MB", 245
 	// smallVMScale gives pgbench's tables 2 GB.
 	smallVMScale   = 140
 	smallVMClients = 20
@@ -44,6 +44,11 @@ func TestSmallVMs(t *testing.T) {
 	v.EnableBackups(t)
 	v.step(t, "a bulk load", func(t *testing.T) {
 		must.Succeed(t, v.pgbench(clustertest.Within(t, smallVMTimeout), "n1", "--initialize", "--quiet", fmt.Sprint("--scale=", smallVMScale)))
+		// A bulk load uses only a few of the shared buffers. A primary that has served for a while has all of them in its memory.
+		v.Query(t, "n1", "CREATE EXTENSION pg_prewarm; SELECT pg_prewarm('pgbench_accounts_pkey')", "-d", testbed.AppDatabase)
+		if used, err := v.memory["n1"].Used(); used < smallNodeBuffersMB<<20 {
+			t.Fatalf("the limit of n1 covers only %d MB, which is less than its shared buffers; error: %v", used>>20, err)
+		}
 	})
 	v.stepWithClients(t, "a backup", func(t *testing.T) { v.run(t, "n1", "backup", "now", "--full") })
 	v.stepWithClients(t, "the restore check", v.checkRestore)
@@ -74,9 +79,6 @@ func newSmallVMs(t *testing.T) *smallVMs {
 	v.AwaitHealthy(t)
 	must.Succeed(t, v.CreateApp(ctx, "n1"))
 	v.Fixture = clustertest.LoadFixture(t, v.Bed, bin)
-	if buffers := v.Query(t, "n2", "SHOW shared_buffers", "--node", "n2"); buffers != "245MB" {
-		t.Fatalf("shared_buffers is %s, not a quarter of %s", buffers, smallNodeRAM)
-	}
 	return v
 }
 
