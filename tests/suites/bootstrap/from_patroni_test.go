@@ -146,12 +146,17 @@ func (m *patroniMove) configure(t *testing.T, host string) {
 		"systemctl": string(systemctl),
 		"pgha":      "#!/bin/sh\n" + `[ "$1" != init ] || set -- "$@" --no-service --address "$PGHOST"; exec '` + bin + `' "$@"`,
 	}
-	adapt := strings.NewReplacer("/var/lib/pgha/postgres", home+"/data", "    ssl", "    # ssl", "loop_wait: 10", "loop_wait: 2")
+	adapt := strings.NewReplacer("/var/lib/pgha/postgres", home+"/data", "    ssl", "    # ssl")
+	timers := map[string]any{
+		"TTL": 30, "LoopWait": 2, "RetryTimeout": 10, "PrimaryStartTimeout": 300, "Checks": "inter 3s fall 3 rise 2", "CheckTimeout": "5s",
+	}
 	for _, name := range []string{"patroni.yml", "haproxy.cfg"} {
 		var text strings.Builder
-		clustertest.Must(t, template.Must(template.ParseFiles("../../tools/bench/stock/"+name)).Execute(&text, map[string]any{
+		stock := template.Must(template.ParseFiles("../../tools/bench/stock/" + name)).Option("missingkey=error")
+		clustertest.Must(t, stock.Execute(&text, map[string]any{
 			"Name": "old_" + host, "Addr": m.Addr(host), "Subnet": lab.Subnet(), "BinDir": pgserver.Installed().BinDir,
 			"Etcd": []string{m.Addr(host) + ":2379"}, "Nodes": map[string]string{"n1": m.Addr("n1"), "n2": m.Addr("n2")},
+			"Timers": timers,
 		}))
 		files[name] = adapt.Replace(text.String())
 	}
