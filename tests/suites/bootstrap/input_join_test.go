@@ -256,7 +256,7 @@ func (f *joinFixture) testBadCommandsOnNodes(t *testing.T) {
 		{name: "token that lives never", args: []string{"token", "create", "--ttl", "0s"}, want: []string{"--ttl"}},
 		{name: "token with too many uses", args: []string{"token", "create", "--uses", "99"}, want: []string{"1 to 20 uses, not 99"}},
 		{name: "token without a use", args: []string{"token", "create", "--uses", "0"}, want: []string{"--uses"}},
-		{name: "token for a bad name", args: []string{"token", "create", "--name", "Y"}, want: []string{`"Y" is not allowed`}},
+		{name: "token for a bad name", args: []string{"token", "create", "--name", "1y"}, want: []string{`"1y" is not allowed`}},
 		{name: "token for one, used by many", args: []string{"token", "create", "--name", "y", "--uses", "2"},
 			want: []string{"a single node (y) cannot have 2 uses"}},
 		{name: "revoke of nothing", args: []string{"token", "revoke", "0123"}, want: []string{`no token "0123"`, "pgha token list"}},
