@@ -5,13 +5,16 @@ package backups
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"pgha/api"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/kit/clustertest"
+	"pgha/tests/kit/lab"
 	"pgha/tests/kit/pgserver"
 )
 
@@ -60,21 +63,28 @@ func TestCopiedDatabase(t *testing.T) {
 }
 
 func (r *testRig) copyDuringReinit(t *testing.T, primary, replica string) {
-	breakpoint := r.holdAt(t, replica, opens("pg_basebackup", "/base/"))
-	ended := make(chan error, 1)
-	var output []byte
-	go func() {
-		var err error
-		output, err = r.Host(primary).Command(timeoutCtx(t, 2*waitTimeout), bin, "reinit", "--yes", "--discard", replica).CombinedOutput()
-		ended <- err
-	}()
-	clustertest.AwaitTrue(t, "the copy to begin", breakpoint.Reached)
+	copiesFiles := opens("pg_basebackup", "/base/")
+	var firstPID atomic.Int64
+	firstCopy := r.holdAt(t, replica, func(p lab.Proc, file string) bool {
+		return copiesFiles(p, file) && firstPID.CompareAndSwap(0, int64(p.PID))
+	})
+	output, err := os.Create(filepath.Join(t.TempDir(), "output"))
+	clustertest.Must(t, err)
+	defer output.Close()
+	reinit := r.Host(primary).Command(timeoutCtx(t, 2*waitTimeout), bin, "reinit", "--yes", "--discard", replica)
+	reinit.Stdout, reinit.Stderr = output, output
+	clustertest.Must(t, reinit.Start())
+	clustertest.AwaitTrue(t, "the copy to begin", firstCopy.Reached)
 	r.runScript(t, primary, copyAndEmptyModel())
-	clustertest.Must(t, breakpoint.Release())
-	err := <-ended
-	if err != nil || !strings.Contains(string(output), "a database was copied or moved") {
-		t.Errorf("the command does not name the repeated copy: %v\n%s", err, output)
-	}
+	// The reason shows until the next copy ends, which for so little data may be before the command looks.
+	secondCopy := r.holdAt(t, replica, func(p lab.Proc, file string) bool { return copiesFiles(p, file) && int64(p.PID) != firstPID.Load() })
+	clustertest.Must(t, firstCopy.Release())
+	clustertest.AwaitTrue(t, "the command to name the reason for the second copy", func() bool {
+		text, err := os.ReadFile(output.Name())
+		return err == nil && secondCopy.Reached() && strings.Contains(string(text), "a database was copied or moved")
+	})
+	clustertest.Must(t, secondCopy.Release())
+	clustertest.Must(t, reinit.Wait())
 	r.requireEqualNodes(t)
 }
 
