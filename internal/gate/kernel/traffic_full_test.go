@@ -59,7 +59,7 @@ func TestRefreshDropsNothing(t *testing.T) {
 }
 
 // The gate changes from replica to owner under traffic. Traffic pauses for the reverse change, which a cluster makes only after
-// closing the gate.
+// closing the gate. That change may still drop a delayed ACK, so only the drops after it count.
 func TestPromotionDropsNothing(t *testing.T) {
 	const promotions = 500
 	h := newHost(t)
@@ -67,8 +67,9 @@ func TestPromotionDropsNothing(t *testing.T) {
 	var pause sync.RWMutex
 	roundTrips, stop := h.startTraffic(&pause)
 	for range promotions {
+		before := h.state().Dropped
 		h.open(Owner, longTTL)
-		if s := h.state(); s.Role != Owner || !s.Open || s.Dropped.Packets != 0 {
+		if s := h.state(); s.Role != Owner || !s.Open || s.Dropped != before {
 			t.Errorf("state is %+v, want open as owner and nothing dropped", s)
 			break
 		}
