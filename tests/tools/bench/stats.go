@@ -57,5 +57,3 @@ func formatShort(v float64) string {
 }
 
 func formatInt(v float64) string { return fmt.Sprintf("%.0f", v) }
-
-func (s sample) quantile(q float64) float64 { return s[min(int(q*float64(len(s))), len(s)-1)] }
