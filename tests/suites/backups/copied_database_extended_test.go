@@ -77,7 +77,9 @@ func (r *testRig) copyDuringReinit(t *testing.T, primary, replica string) {
 	clustertest.AwaitTrue(t, "the copy to begin", firstCopy.Reached)
 	r.runScript(t, primary, copyAndEmptyModel())
 	// The reason shows until the next copy ends, which for so little data may be before the command looks.
-	secondCopy := r.holdAt(t, replica, func(p lab.Proc, file string) bool { return copiesFiles(p, file) && int64(p.PID) != firstPID.Load() })
+	secondCopy := r.holdAt(t, replica, func(p lab.Proc, file string) bool {
+		return copiesFiles(p, file) && int64(p.PID) != firstPID.Load()
+	})
 	clustertest.Must(t, firstCopy.Release())
 	clustertest.AwaitTrue(t, "the command to name the reason for the second copy", func() bool {
 		text, err := os.ReadFile(output.Name())

@@ -43,7 +43,8 @@ func TestSmallVMs(t *testing.T) {
 	v := newSmallVMs(t)
 	v.EnableBackups(t)
 	v.step(t, "a bulk load", func(t *testing.T) {
-		must.Succeed(t, v.pgbench(clustertest.Within(t, smallVMTimeout), "n1", "--initialize", "--quiet", fmt.Sprint("--scale=", smallVMScale)))
+		ctx := clustertest.Within(t, smallVMTimeout)
+		must.Succeed(t, v.pgbench(ctx, "n1", "--initialize", "--quiet", fmt.Sprint("--scale=", smallVMScale)))
 		// A bulk load uses only a few of the shared buffers. A primary that has served for a while has all of them in its memory.
 		v.Query(t, "n1", "CREATE EXTENSION pg_prewarm; SELECT pg_prewarm('pgbench_accounts_pkey')", "-d", testbed.AppDatabase)
 		if used, err := v.memory["n1"].Used(); used < smallNodeBuffersMB<<20 {

@@ -87,7 +87,8 @@ var pathRoutes = []pathRoute{
 	{name: "pooler; plain has the same reset", settings: []string{"bypass=on", "pooler=transaction"}, referencePort: resettingPoolerPort,
 		loads: []pathLoad{
 			{name: "reads, 8 clients", goal: poolerGoal, pgbench: eightReaders + unprepared},
-			{name: "the same with its own `application_name`", goal: poolerGoal, pgbench: eightReaders + unprepared + " application_name=own"},
+			{name: "the same with its own `application_name`", goal: poolerGoal,
+				pgbench: eightReaders + unprepared + " application_name=own"},
 		}},
 	{name: "pooler, `pool_reset=off`", settings: []string{"bypass=on", "pooler=transaction", "pool_reset=off"},
 		referencePort: plainPoolerPort, minPgBouncer: "1.24", // the first to keep prepared statements by default

@@ -31,7 +31,8 @@ func (r results) switchoverGoals() []switchoverGoal {
 		{"slowest driver alone, through a list of hosts or a load balancer ÷ idle cluster",
 			r.slowestClient(clientsAlone, eventAlone, clients.HostList, clients.LoadBalancer), idleCluster, 2},
 		{"the same through a floating address", r.slowestClient(clientsAlone, eventAlone, clients.Floating), idleCluster, 2},
-		{"slowest driver beside all others ÷ idle cluster", r.slowestClient(clientsDirect, eventSwitchover, clients.Routes...), idleCluster, 2},
+		{"slowest driver beside all others ÷ idle cluster",
+			r.slowestClient(clientsDirect, eventSwitchover, clients.Routes...), idleCluster, 2},
 		{"the same with the pooler", r.slowestClient(clientsPooled, eventSwitchover, clients.Routes...), idleCluster, 2},
 		{"first after a recovery ÷ idle cluster", gaps(r.runsFor("pgha", recoveredSwitchoverRow)), idleCluster, 1.2},
 	}
