@@ -259,7 +259,19 @@ func (r *recoveryRig) testLostNodesRejoin(t *testing.T) {
 		t.Errorf("%s leads, not %s", leader, r.survivor)
 	}
 	r.checkNoLostCommits(t, r.survivor)
+	r.checkNewReplicaHasHistory(t)
 	r.checkFirstPromotionWritesFewFiles(t)
+}
+
+// checkNewReplicaHasHistory looks for each of the primary's history files. The replica also has the placeholders of the next skip.
+func (r *recoveryRig) checkNewReplicaHasHistory(t *testing.T) {
+	const listSQL = "SELECT name FROM pg_ls_dir('pg_wal') name WHERE name LIKE '%.history'"
+	onReplica := r.Query(t, r.lost, listSQL, "--node", r.lost)
+	for name := range strings.FieldsSeq(r.Query(t, r.survivor, listSQL)) {
+		if !strings.Contains(onReplica, name) {
+			t.Errorf("the new replica lacks the primary's %s", name)
+		}
+	}
 }
 
 // checkFirstPromotionWritesFewFiles switches over to the node that has joined. Clients would wait for the files of the skipped timelines.
