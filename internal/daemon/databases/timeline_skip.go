@@ -10,6 +10,8 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/schedule"
 	"pgha/internal/base/wal"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
 )
 
 // timelineSkip is a gap in the timeline numbers that the next promotion must leave.
@@ -28,14 +30,21 @@ func (m *Manager) timelineSkipJob() schedule.Job {
 	return schedule.Job{Name: "prepare to skip timelines", On: func() any { return m.pendingTimelineSkip() }, Every: time.Hour, Run: run}
 }
 
-// pendingTimelineSkip returns the zero value unless this node streams the cluster's newest timeline. A node on an earlier one has yet to
-// fetch real history files, and a placeholder would keep it from that.
 func (m *Manager) pendingTimelineSkip() timelineSkip {
-	server, view := m.deps.Watcher.Latest(), m.n.World().View
+	return timelineSkipFor(m.deps.Watcher.Latest(), m.n.World().View)
+}
+
+// timelineSkipFor returns the zero value unless the server streams the cluster's newest timeline. A node on an earlier one has yet to
+// fetch real history files, and a placeholder would keep it from that.
+func timelineSkipFor(server postgres.Probe, view patroni.ClusterView) timelineSkip {
 	if !server.Streaming || server.Timeline != view.NewestTimeline() {
 		return timelineSkip{}
 	}
-	return timelineSkip{current: server.Timeline, next: view.TimelineRules().Next, server: server.PID}
+	next := view.TimelineRules().Next
+	if next <= server.Timeline {
+		return timelineSkip{}
+	}
+	return timelineSkip{current: server.Timeline, next: next, server: server.PID}
 }
 
 // prepare writes all placeholders but the first. PostgreSQL stops its search for the newest timeline at that gap, and so ignores the

@@ -24,8 +24,12 @@ type TimelineRules struct {
 
 // TimelineRules returns the rules for the cluster's present database.
 func (v ClusterView) TimelineRules() TimelineRules {
+	stored, isStored := v.Config[TimelineRulesKey]
+	if !isStored {
+		return TimelineRules{System: v.SystemID}
+	}
 	var rules TimelineRules
-	text, err := json.Marshal(v.Config[TimelineRulesKey])
+	text, err := json.Marshal(stored)
 	if err != nil || json.Unmarshal(text, &rules) != nil || rules.System != v.SystemID {
 		return TimelineRules{System: v.SystemID}
 	}
