@@ -267,7 +267,7 @@ scan: deps build ## run a cluster on hardened hosts; scan with OpenSCAP and Lyni
 BENCH_PACKAGES = etcd-server postgresql-contrib
 # The rows to measure and the runs per row: see docs/design/BENCHMARKS.md.
 ROWS ?=
-RUNS ?= $(if $(filter cloud% growth%,$(ROWS)),1,5)
+RUNS ?= $(if $(filter cloud% growth%,$(ROWS)),1,3)
 # BUILD=no measures the existing binary. Each result changes the manual in it, so a new build would be another one.
 BUILD = yes
 

@@ -37,29 +37,21 @@ const (
 type busyRow struct {
 	name, title string
 	data        dataSet
-	allSystems  bool
+	alsoTuned   bool
 	measure     func(c *cluster, ctx context.Context, primary string) (figures, error)
 }
 
 // Names of busyRows.
 const (
-	idleSwitchover, idlePowerOff = "idle-switchover", "idle-power-off"
-	busySwitchover, busyPowerOff = "busy-switchover", "busy-power-off"
-	busyBacklog, busyCache       = "busy-backlog", "busy-cache"
-	busyIncremental              = "busy-incremental"
-	busyArchive, busyBacklogOff  = "busy-archive", "busy-backlog-power-off"
+	idleSwitchover, busySwitchover = "idle-switchover", "busy-switchover"
+	busyBacklog, busyPowerOff      = "busy-backlog", "busy-power-off"
 )
 
 var busyRows = []busyRow{
-	{name: idleSwitchover, title: "switchover, idle", allSystems: true, measure: (*cluster).measurePooledSwitchover},
-	{name: idlePowerOff, title: "power-off, idle", measure: (*cluster).measurePooledPowerOff},
-	{name: busySwitchover, title: "switchover, busy", data: pgbenchData, allSystems: true, measure: (*cluster).measurePooledSwitchover},
+	{name: idleSwitchover, title: "switchover, idle", alsoTuned: true, measure: (*cluster).measurePooledSwitchover},
+	{name: busySwitchover, title: "switchover, busy", data: pgbenchData, alsoTuned: true, measure: (*cluster).measurePooledSwitchover},
 	{name: busyBacklog, title: "switchover, busy, with a replay backlog", data: pgbenchData, measure: (*cluster).measureBacklogSwitchover},
-	{name: busyPowerOff, title: "power-off, busy", data: pgbenchData, allSystems: true, measure: (*cluster).measurePooledPowerOff},
-	{name: busyBacklogOff, title: "power-off, busy, with a replay backlog", data: pgbenchData, measure: (*cluster).measureBacklogPowerOff},
-	{name: busyArchive, data: pgbenchData, measure: (*cluster).measureArchiving},
-	{name: busyIncremental, data: pgbenchData, measure: (*cluster).measureIncrementalBackups},
-	{name: busyCache, data: pgbenchData, measure: (*cluster).measureCacheWarming},
+	{name: busyPowerOff, title: "power-off, busy", data: pgbenchData, alsoTuned: true, measure: (*cluster).measurePooledPowerOff},
 	{name: ratesRow, data: orderData, measure: (*cluster).measureRates},
 }
 
@@ -77,7 +69,7 @@ func (p *progress) pendingBusyTasks(o options) (tasks []task) {
 	for _, name := range o.systems {
 		for _, row := range o.busy {
 			for round := range o.runs {
-				if name != "pgha" && !row.allSystems || len(p.cost(name, figureDatabaseMB, row.name)) > round {
+				if !isMeasured(name, row.alsoTuned) || len(p.cost(name, figureDatabaseMB, row.name)) > round {
 					continue
 				}
 				tasks = append(tasks, task{name, row.name, func(ctx context.Context, h *harness) (string, error) {
@@ -113,7 +105,7 @@ func (h *harness) measureBusy(ctx context.Context, name string, row busyRow, del
 	if err := h.dropOthers(name); err != nil {
 		return nil, err
 	}
-	if c := h.clusters[name]; c != nil && (c.async || c.instant || c.data != noData && c.data != row.data) {
+	if c := h.clusters[name]; c != nil && (c.instant || c.data != noData && c.data != row.data) {
 		if err := h.drop(name); err != nil {
 			return nil, err
 		}

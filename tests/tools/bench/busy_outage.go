@@ -49,17 +49,8 @@ func (c *cluster) measurePooledSwitchover(ctx context.Context, primary string) (
 	return c.measurePooled(ctx, primary, switchoverWarmUp, func(r *pooledRun) error { return r.switchover(ctx, c, primary) })
 }
 
+// measureBacklogSwitchover stalls replay behind a reader's lock, as a report or pg_dump does, and then switches over.
 func (c *cluster) measureBacklogSwitchover(ctx context.Context, primary string) (figures, error) {
-	return c.measureBacklog(ctx, primary, (*pooledRun).switchover)
-}
-
-func (c *cluster) measureBacklogPowerOff(ctx context.Context, primary string) (figures, error) {
-	return c.measureBacklog(ctx, primary, (*pooledRun).powerOff)
-}
-
-// measureBacklog stalls replay behind a reader's lock, as a report or pg_dump does, and then injects the fault.
-func (c *cluster) measureBacklog(ctx context.Context, primary string,
-	inject func(*pooledRun, context.Context, *cluster, string) error) (figures, error) {
 	return c.measurePooled(ctx, primary, switchoverWarmUp, func(r *pooledRun) error {
 		replica := otherDataNode(primary)
 		reader, err := c.session(ctx, replica)
@@ -78,7 +69,7 @@ func (c *cluster) measureBacklog(ctx context.Context, primary string,
 		if err != nil {
 			return err
 		}
-		return inject(r, ctx, c, primary)
+		return r.switchover(ctx, c, primary)
 	})
 }
 

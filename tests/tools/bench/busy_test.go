@@ -19,29 +19,21 @@ func TestThroughputRestored(t *testing.T) {
 	}
 }
 
-func TestSharedPagesMustBeTheSamePages(t *testing.T) {
-	hot := residency{"1": {1, 1, 0, 1}, "2": {1}}
-	if got := hot.sharedMB(residency{"1": {1, 0, 1}, "3": {1}}) / hot.sharedMB(hot); got != 0.25 {
-		t.Errorf("the share is %v, want 0.25", got)
-	}
-}
-
-func TestBusySectionMarksMissedTargets(t *testing.T) {
+func TestBusySectionMarksMissedGoals(t *testing.T) {
 	var r results
 	for ref, value := range map[figureRef]float64{
 		ofPgha(idleSwitchover, figureDowntime): 0.4, ofPgha(busySwitchover, figureDowntime): 0.8,
-		ofStock(busySwitchover, figureDowntime): 8, ofStock(busySwitchover, figureLost): 3,
-		ofPgha(busyCache, figureSharedMB): 50, ofPgha(busyCache, figureCachedMB): 100,
+		ofTuned(busySwitchover, figureDowntime): 8, ofTuned(busySwitchover, figureLost): 3,
 	} {
 		r.Costs = append(r.Costs, Cost{System: ref.system, Subject: ref.row, Metric: ref.figure, Value: value})
 	}
 	got := r.busySection()
-	for _, want := range []string{"| 2.00 | ≤ 1.5, **missed** |", "| 0.10 | ≤ 0.15 |", "| 0.50 | ≥ 0.9, **missed** |", "3 writes lost"} {
+	for _, want := range []string{"| 2.00 | at most 1.5: **missed** |", "| 0.10 | – |", "3 writes lost"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("missing %q in:\n%s", want, got)
 		}
 	}
-	if strings.Contains(got, "bulk load") {
+	if strings.Contains(got, "backlog") {
 		t.Errorf("a ratio without measurements is shown:\n%s", got)
 	}
 }

@@ -1,37 +1,39 @@
 package main
 
 import (
+	"errors"
 	"fmt"
-	"os"
-	"slices"
-	"strconv"
-	"strings"
+
+	"github.com/prometheus/procfs"
 )
 
-// cpuTicks is the machine's CPU time since boot.
-type cpuTicks struct{ busy, total float64 }
+// machineCPU is the machine's CPU time since boot, in seconds.
+type machineCPU struct{ busy, total float64 }
 
-func readCPUTicks() (p cpuTicks, err error) {
-	data, err := os.ReadFile("/proc/stat")
+func readMachineCPU() (machineCPU, error) {
+	proc, err := procfs.NewDefaultFS()
 	if err != nil {
-		return p, fmt.Errorf("read time of processors: %w", err)
+		return machineCPU{}, err
 	}
-	line, _, _ := strings.Cut(string(data), "\n")
-	// user, nice, system, idle, iowait, irq, softirq, steal; guests are in user.
-	for i, field := range strings.Fields(line)[1:9] {
-		ticks, err := strconv.ParseFloat(field, 64)
-		if err != nil {
-			return p, fmt.Errorf("read time of processors: %w", err)
-		}
-		p.total += ticks
-		if !slices.Contains([]int{3, 4}, i) {
-			p.busy += ticks
-		}
-	}
-	return p, nil
+	stat, err := proc.Stat()
+	t := stat.CPUTotal
+	busy := t.User + t.Nice + t.System + t.IRQ + t.SoftIRQ + t.Steal // User includes the time of guests
+	return machineCPU{busy: busy, total: busy + t.Idle + t.Iowait}, err
 }
 
 // busySince returns the busy fraction of CPU time.
-func (c cpuTicks) busySince(before cpuTicks) float64 {
+func (c machineCPU) busySince(before machineCPU) float64 {
 	return (c.busy - before.busy) / (c.total - before.total)
+}
+
+func describeProcessor() (string, error) {
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
+		return "", err
+	}
+	cores, err := proc.CPUInfo()
+	if err != nil || len(cores) == 0 {
+		return "", errors.Join(errors.New("/proc/cpuinfo names no processor"), err)
+	}
+	return fmt.Sprintf("%d cores of %s", len(cores), cores[0].ModelName), nil
 }

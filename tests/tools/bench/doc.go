@@ -11,8 +11,8 @@
 //   - Each run is saved immediately, so an interrupted benchmark of the same binary resumes.
 //   - A failed run is retried once at the end and does not stop the others.
 //   - Results of fewer than three runs, or with PROFILE, are printed but not written. For ROWS=stress, PROFILE selects a column.
-//     The groups cloud and growth need only one run, and name their own builds.
-//   - The page names the build of its newest result, and labels each result of another build.
+//     The group cloud needs only one run.
+//   - All results on the page are of one build and one machine. Others are printed but not written.
 //
 // ROWS selects the scenarios, RUNS the repetitions, and SYSTEMS the systems ("pgha", "stock", "tuned"). PGHA_BIN is the binary and
 // PROFILE its profile. KEEP=1 keeps host logs and client histories. The command needs root and the packages that make bench installs.

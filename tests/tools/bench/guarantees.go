@@ -16,7 +16,7 @@ func (r results) checkGuarantees() error {
 	}
 	for _, s := range scenarios {
 		for _, run := range r.runsFor("pgha", s.name) {
-			note(s.name, lost, run.Lost > 0 && !s.async)
+			note(s.name, lost, run.Lost > 0)
 			note(s.name, splitBrain, run.SplitBrain > 0)
 			note(s.name, noRecovery, run.Broken != "")
 			note(s.name, "clients saw errors", run.Errors > 0 && s.noErrors)
@@ -26,7 +26,7 @@ func (r results) checkGuarantees() error {
 		note(row.name, lost, r.cost("pgha", figureLost, row.name).max() > 0)
 		note(row.name, splitBrain, r.cost("pgha", figureSplitBrain, row.name).max() > 0)
 	}
-	for _, run := range slices.Concat(r.clientRunsFor(clientsDirect), r.clientRunsFor(clientsPooled)) {
+	for _, run := range slices.Concat(r.clientRunsFor(clientsDirect), r.clientRunsFor(clientsPooled), r.clientRunsFor(clientsAlone)) {
 		note(run.Row, lost, run.Lost > 0)
 		note(run.Row, noRecovery, len(run.Unrecovered) > 0)
 		note(run.Row, "changed values", len(run.WrongCopies) > 0)

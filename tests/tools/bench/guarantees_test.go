@@ -15,7 +15,6 @@ func TestGuarantees(t *testing.T) {
 		want    string
 	}{
 		{idle(Run{Row: "power-off", Gap: 17000, Errors: 5}), ""},
-		{idle(Run{Row: "patroni-hung-async", Lost: 1}), ""},
 		{idle(Run{Row: "nothing", Lost: 1}), "lost commits"},
 		{idle(Run{Row: "partition", SplitBrain: 1}), "split-brain"},
 		{idle(Run{Row: "partition", Broken: "no primary"}), "no recovery"},

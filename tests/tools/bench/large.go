@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// cloudGroup and growthGroup select their largeRows in ROWS.
-const cloudGroup, growthGroup = "cloud", "growth"
+// cloudGroup selects the published largeRows in ROWS.
+const cloudGroup = "cloud"
 
 // Names of largeRows.
 const (
@@ -20,28 +20,41 @@ const (
 
 // largeRow measures work that grows with the data. Each run creates its own cluster and takes minutes, so one run is a result.
 type largeRow struct {
-	name, group string
-	alsoTuned   bool
-	measure     func(h *harness, ctx context.Context, system string) (figures, error)
+	name       string
+	cloudDisks bool
+	// alsoTuned means that the tuned packages are the reference. The rows without a reference are only printed.
+	alsoTuned bool
+	measure   func(h *harness, ctx context.Context, system string) (figures, error)
 }
 
 var largeRows = []largeRow{
-	{cloudSwitchover, cloudGroup, true, (*harness).measureCloudSwitchover},
-	{cloudPowerOff, cloudGroup, true, (*harness).measureCloudPowerOff},
-	{cloudScheduled, cloudGroup, false, (*harness).measureScheduledWork},
-	{cloudCopy, cloudGroup, false, (*harness).measureCloudCopies},
-	{growthBytes, growthGroup, false, (*harness).measureGrowingBytes},
-	{growthFiles, growthGroup, false, (*harness).measureGrowingFiles},
+	{name: cloudSwitchover, cloudDisks: true, alsoTuned: true, measure: (*harness).measureCloudSwitchover},
+	{name: cloudPowerOff, cloudDisks: true, alsoTuned: true, measure: (*harness).measureCloudPowerOff},
+	{name: cloudScheduled, cloudDisks: true, measure: (*harness).measureScheduledWork},
+	{name: cloudCopy, cloudDisks: true, measure: (*harness).measureCloudCopies},
+	{name: growthBytes, measure: (*harness).measureGrowingBytes},
+	{name: growthFiles, measure: (*harness).measureGrowingFiles},
 }
 
-func largeRowsNamed(name string) []largeRow {
-	return slices.DeleteFunc(slices.Clone(largeRows), func(r largeRow) bool { return r.name != name && r.group != name })
+func largeRowsNamed(name string) (rows []largeRow) {
+	for _, r := range largeRows {
+		if name == r.name || name == cloudGroup && r.alsoTuned {
+			rows = append(rows, r)
+		}
+	}
+	return rows
 }
 
-func (c Cost) isLarge() bool { return len(largeRowsNamed(c.Subject)) > 0 }
+func (c Cost) isOnlyPrinted() bool {
+	return slices.ContainsFunc(largeRows, func(r largeRow) bool { return r.name == c.Subject && !r.alsoTuned })
+}
 
 // hasOnlyLargeRows reports whether there are results, and all of them are of largeRows.
-func (r results) hasOnlyLargeRows() bool { return len(r.Costs) > 0 && len(r.origins()) == 0 }
+func (r results) hasOnlyLargeRows() bool {
+	isOfOtherRow := func(c Cost) bool { return len(largeRowsNamed(c.Subject)) == 0 }
+	otherRuns := len(r.Runs) + len(r.Stresses) + len(r.ScaleRuns) + len(r.ClientRuns)
+	return otherRuns == 0 && len(r.Costs) > 0 && !slices.ContainsFunc(r.Costs, isOfOtherRow)
+}
 
 // figureRunTime is recorded by every run of a largeRow.
 const figureRunTime = "run_seconds"
@@ -49,7 +62,7 @@ const figureRunTime = "run_seconds"
 func (p *progress) pendingLargeTasks(o options) (tasks []task) {
 	for _, row := range o.large {
 		for _, name := range o.systems {
-			if name != "pgha" && (name != tunedSystem || !row.alsoTuned) {
+			if !isMeasured(name, row.alsoTuned) {
 				continue
 			}
 			for range o.runs - len(p.cost(name, figureRunTime, row.name)) {
@@ -74,7 +87,7 @@ func (h *harness) measureLarge(ctx context.Context, system string, row largeRow)
 	if err := h.close(); err != nil {
 		return nil, err
 	}
-	h.cloudDisks = row.group == cloudGroup
+	h.cloudDisks = row.cloudDisks
 	defer func() { h.cloudDisks = false }()
 	start := time.Now()
 	f, err := row.measure(h, ctx, system)

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"pgha/tests/kit/lab"
@@ -23,8 +22,10 @@ func missedUnless(met bool) string {
 	return ": **missed**"
 }
 
-func (r results) cloudSection() string {
-	return r.cloudOutageTable() + r.scheduledTable() + r.cloudCopyTable() + r.largeBuildLines(cloudGroup)
+// unpublishedTables renders the largeRows that are only printed.
+func (r results) unpublishedTables() string {
+	return r.scheduledTable() + r.cloudCopyTable() +
+		r.growthTable(growthBytes, "2 GB → 20 GB") + r.growthTable(growthFiles, "10,000 → 100,000 files")
 }
 
 func (r results) cloudOutageTable() string {
@@ -93,11 +94,6 @@ func (r results) cloudCopyTable() string {
 	return table(fmt.Sprintf("| a copy of %.1f GB | runs | rate | goal |\n|---|--:|--:|---|", size/1000), b.String())
 }
 
-func (r results) growthSection() string {
-	return r.growthTable(growthBytes, "2 GB → 20 GB") + r.growthTable(growthFiles, "10,000 → 100,000 files") +
-		r.largeBuildLines(growthGroup)
-}
-
 func (r results) growthTable(row, title string) string {
 	runs := len(r.cost("pgha", figureRunTime, row))
 	if runs == 0 {
@@ -119,19 +115,6 @@ func (r results) growthTable(row, title string) string {
 	}
 	return table("| "+title+" | runs | time | factor | CPU time | factor | daemon's peak memory |\n|---|--:|--:|--:|--:|--:|--:|",
 		b.String())
-}
-
-// largeBuildLines names the builds of pgha that a group has measured.
-func (r results) largeBuildLines(group string) string {
-	var lines []string
-	for _, c := range r.Costs {
-		if c.System != "pgha" || !c.isLarge() || largeRowsNamed(c.Subject)[0].group != group {
-			continue
-		}
-		lines = append(lines, fmt.Sprintf("\nMeasured with %s.\n", origin{environment: c.On}.build()))
-	}
-	slices.Sort(lines)
-	return strings.Join(slices.Compact(lines), "")
 }
 
 // checkCloudSafety returns an error if pgha has lost a commit or had two primaries on cloud disks.

@@ -14,7 +14,7 @@ func TestCloudGoals(t *testing.T) {
 		{System: "pgha", Subject: cloudCopy, Metric: bulkJoin.name + unitRate, Value: 79},
 	}}
 	for _, want := range []string{"it is 0.30: **missed** |", "at most 15 s |", "at least 80 MB/s: **missed** |"} {
-		if got := r.cloudSection(); !strings.Contains(got, want) {
+		if got := r.render(); !strings.Contains(got, want) {
 			t.Errorf("%q is not in %s", want, got)
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"pgha/internal/base/host"
+	settings "pgha/internal/model/cluster"
 	"pgha/tests/kit/lab"
 )
 
@@ -29,8 +29,8 @@ const (
 	plotFile    = "docs/design/benchmarks/outages.svg"
 )
 
-// defaultRuns applies unless RUNS is set. Results of fewer than minRuns are not saved, except those of largeRows.
-const defaultRuns, minRuns = 5, 3
+// minRuns applies unless RUNS is set. Results of fewer runs are not judged, and only those of largeRows are saved.
+const minRuns = 3
 
 func main() {
 	lab.MaybeInit()
@@ -54,7 +54,7 @@ type options struct {
 	keep        bool // keep host logs and client histories
 
 	systems  []string
-	stresses []stress
+	stresses []scenario
 	busy     []busyRow
 	clients  []clientRow
 	large    []largeRow
@@ -68,16 +68,11 @@ func namesIn(variable string) []string {
 	return strings.Fields(strings.ReplaceAll(os.Getenv(variable), ",", " "))
 }
 
-// packageSystems returns the chosen systems other than pgha.
-func (o options) packageSystems() []string {
-	return slices.DeleteFunc(slices.Clone(o.systems), func(name string) bool { return name == "pgha" })
-}
-
 func readOptions(ctx context.Context) (options, error) {
-	o := options{bin: os.Getenv("PGHA_BIN"), scenarios: scenarios, quiet: true, runs: defaultRuns,
+	o := options{bin: os.Getenv("PGHA_BIN"), scenarios: scenarios, quiet: true, runs: minRuns,
 		keep: os.Getenv("KEEP") != "", systems: systemNames, profile: os.Getenv("PROFILE")}
-	if o.profile != "" && !slices.Contains(profiles, o.profile) {
-		return o, fmt.Errorf("there is no profile %q; there are %s", o.profile, strings.Join(profiles, ", "))
+	if o.profile != "" && !slices.Contains(settings.Profiles, o.profile) {
+		return o, fmt.Errorf("there is no profile %q; there are %s", o.profile, strings.Join(settings.Profiles, ", "))
 	}
 	if o.bin == "" {
 		return o, errors.New("set PGHA_BIN to the program to measure")
@@ -139,17 +134,13 @@ func readOptions(ctx context.Context) (options, error) {
 			return o, fmt.Errorf("RUNS is %q, and no number of runs", runs)
 		}
 	}
-	packages := []string{"patroni", "haproxy", "pgbackrest"}
-	if len(o.packageSystems()) > 0 {
-		packages = append(packages, "etcd-server")
-	}
 	var err error
-	o.environment, err = describeEnvironment(ctx, o.bin, packages)
+	o.environment, err = describeEnvironment(ctx, o.bin)
 	return o, err
 }
 
-// describeEnvironment returns the software versions and core count as a line.
-func describeEnvironment(ctx context.Context, bin string, packages []string) (string, error) {
+// describeEnvironment returns the software versions and the processor as a line.
+func describeEnvironment(ctx context.Context, bin string) (string, error) {
 	out, err := exec.CommandContext(ctx, bin, "version").Output()
 	if err != nil {
 		return "", fmt.Errorf("ask pgha for its version: %w", err)
@@ -159,14 +150,14 @@ func describeEnvironment(ctx context.Context, bin string, packages []string) (st
 	if err != nil || len(servers) == 0 {
 		return "", errors.Join(errNoPostgres, err)
 	}
-	out, err = exec.CommandContext(ctx,
-		"dpkg-query", append([]string{"--show", "--showformat", "${Package} ${Version}\n", fmt.Sprintf("postgresql-%d", servers[0].Major)},
-			packages...)...).Output()
+	out, err = exec.CommandContext(ctx, "dpkg-query", "--show", "--showformat", "${Package} ${Version}\n",
+		fmt.Sprintf("postgresql-%d", servers[0].Major), "patroni", "haproxy", "pgbackrest", "etcd-server").Output()
 	if err != nil {
 		return "", fmt.Errorf("ask for the versions of the packages: %w: make bench installs them", err)
 	}
 	parts = append(parts, strings.Split(strings.TrimSpace(string(out)), "\n")...)
-	return fmt.Sprintf("%s, on %d cores", strings.Join(parts, ", "), runtime.NumCPU()), nil
+	processor, err := describeProcessor()
+	return strings.Join(parts, ", ") + ", on " + processor, err
 }
 
 var errNoPostgres = errors.New("no PostgreSQL is installed")
@@ -179,7 +170,7 @@ func rowNames() []string {
 	for _, r := range busyRows {
 		names = append(names, r.name)
 	}
-	names = append(names, cloudGroup, growthGroup)
+	names = append(names, cloudGroup)
 	for _, r := range largeRows {
 		names = append(names, r.name)
 	}
@@ -216,15 +207,20 @@ func run(ctx context.Context) error {
 		return errors.Join(err, context.Cause(ctx))
 	}
 	var regressions error
-	if o.profile == "" && (o.runs >= minRuns || p.hasOnlyLargeRows()) {
+	if o.profile == "" && o.runs >= minRuns {
 		regressions = p.checkRegressions(published)
 	}
-	publishErr := p.publish(o, err == nil, regressions)
+	publishErr := p.publish(o, published, err == nil, regressions)
 	return errors.Join(err, publishErr, regressions, p.checkGuarantees(), p.checkCloudSafety())
 }
 
 // systemNames are in the order in which they take turns.
 var systemNames = []string{"pgha", "stock", tunedSystem}
+
+// isMeasured reports whether a system takes part in a row whose only reference, if any, is the tuned packages.
+func isMeasured(system string, alsoTuned bool) bool {
+	return system == "pgha" || system == tunedSystem && alsoTuned
+}
 
 // measure runs the pending tasks and returns their combined errors.
 func (p *progress) measure(ctx context.Context, o options) (err error) {
@@ -274,7 +270,7 @@ func (p *progress) pendingTasks(o options, round int) []task {
 	var tasks []task
 	for _, f := range o.scenarios {
 		for _, name := range o.systems {
-			if f.pghaOnly && name != "pgha" || len(p.runsFor(name, f.name)) > round {
+			if name != "pgha" && !f.alsoPackages || len(p.runsFor(name, f.name)) > round {
 				continue
 			}
 			tasks = append(tasks, task{name, f.name, func(ctx context.Context, h *harness) (string, error) {

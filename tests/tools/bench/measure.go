@@ -40,7 +40,7 @@ type workload struct {
 }
 
 func (c *cluster) newWorkload() *workload {
-	return &workload{history: faults.NewHistory(), nodes: c.dataNodes(), ids: &c.ids}
+	return &workload{history: faults.NewHistory(), nodes: dataHosts, ids: &c.ids}
 }
 
 func (w *workload) add(name string, t faults.Target) {
@@ -121,14 +121,14 @@ func (w *workload) awaitSessions(ctx context.Context, clients int) error {
 // measureRate returns the acknowledged writes per second and the CPU utilization over an interval in which each client writes once.
 func (w *workload) measureRate(ctx context.Context) (writes, busy float64, err error) {
 	from := w.history.Now()
-	before, err := readCPUTicks()
+	before, err := readMachineCPU()
 	if err == nil {
 		err = sleep(ctx, clientInterval)
 	}
 	if err != nil {
 		return 0, 0, err
 	}
-	after, err := readCPUTicks()
+	after, err := readMachineCPU()
 	return float64(len(w.acknowledgements(from))) / (w.history.Now() - from).Seconds(), after.busySince(before), err
 }
 
@@ -168,20 +168,11 @@ func (w *workload) awaitServed(ctx context.Context, anyNode bool) error {
 	})
 }
 
-// applySettings gives the cluster a scenario's replication mode and profile, and waits until it is healthy.
+// applySettings gives the cluster a scenario's profile, and waits until it is healthy.
 func (c *cluster) applySettings(ctx context.Context, f scenario) (primary string, err error) {
 	primary, err = c.awaitHealthy(ctx)
 	if err != nil {
 		return "", err
-	}
-	if c.async != f.async {
-		if err := c.setSynchronous(ctx, primary, !f.async); err != nil {
-			return "", err
-		}
-		c.async = f.async
-		if primary, err = c.awaitHealthy(ctx); err != nil {
-			return "", err
-		}
 	}
 	if !c.instant && !f.instant {
 		return primary, nil

@@ -84,7 +84,7 @@ func (r results) parts() []part {
 		{"build", r.buildLine()}, {clientsRow, r.clientSection()}, {busyProfile, r.busySection()}, {idleCluster, r.outageSection()},
 		{pathRow, r.pathSection()}, {pricePart, r.priceTable()}, {quietRow, r.quietSection()}, {costRow, r.costTable()},
 		{stressRow, r.stressTable()}, {scaleRow, r.scaleSection()}, {ratesRow, r.rateTable()},
-		{cloudGroup, r.cloudSection()}, {growthGroup, r.growthSection()}, {headlinePart, r.headlineTable()},
+		{cloudGroup, r.cloudOutageTable()}, {headlinePart, r.headlineTable()},
 		{switchoverPart, r.switchoverTable()},
 	}
 }
@@ -98,7 +98,7 @@ func (r results) fillPage(page []byte) ([]byte, error) {
 		if !hasBegin || !hasEnd {
 			return nil, fmt.Errorf("the page lacks the line %q or %q", strings.TrimSpace(begin), strings.TrimSpace(partEnd))
 		}
-		text := cmp.Or(strings.TrimSpace(p.text+r.otherBuildNotes(p.name)), "This part has not been measured.")
+		text := cmp.Or(strings.TrimSpace(p.text), "This part has not been measured.")
 		page = slices.Concat(before, []byte(begin+"\n"+text+"\n\n"+partEnd), after)
 	}
 	return page, nil
@@ -109,7 +109,7 @@ func (r results) render() (text string) {
 	for _, p := range r.parts() {
 		text += p.text
 	}
-	return text
+	return text + r.unpublishedTables()
 }
 
 func (r results) outageSection() string {

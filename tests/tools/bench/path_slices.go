@@ -24,8 +24,6 @@ import (
 const (
 	sliceTime                    = 50 * time.Millisecond
 	warmUpSlices, measuredSlices = 12, 32
-
-	tickTime = 10 * time.Millisecond // the unit of /proc/stat
 )
 
 type endpoint struct {
@@ -137,7 +135,7 @@ func (c *cluster) startSlicedClient(ctx context.Context, load pathLoad, server e
 }
 
 func (s *slicedClient) runSlice(ctx context.Context) error {
-	before, err := readCPUTicks()
+	before, err := readMachineCPU()
 	if err != nil {
 		return err
 	}
@@ -152,8 +150,8 @@ func (s *slicedClient) runSlice(ctx context.Context) error {
 	if err := s.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
-	after, err := readCPUTicks()
-	s.totals.cpu += time.Duration(after.busy-before.busy) * tickTime
+	after, err := readMachineCPU()
+	s.totals.cpu += time.Duration((after.busy - before.busy) * float64(time.Second))
 	return err
 }
 

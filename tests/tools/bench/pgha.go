@@ -147,14 +147,6 @@ func (s *pghaSystem) switchover(ctx context.Context, from string) error {
 
 var pauseReport = regexp.MustCompile(`paused for about ([0-9.ms]+)`)
 
-func (s *pghaSystem) setSynchronous(ctx context.Context, primary string, synchronous bool) error {
-	async := "async=on"
-	if synchronous {
-		async = "async=off"
-	}
-	return s.setConfig(ctx, primary, async)
-}
-
 // setInstantProfile switches to or from the instant profile and waits until the gate applies it.
 func (s *pghaSystem) setInstantProfile(ctx context.Context, primary string, instant bool) error {
 	profile := cmp.Or(os.Getenv("PROFILE"), "fast")

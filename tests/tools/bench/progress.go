@@ -67,8 +67,8 @@ func (p *progress) addCosts(costs []Cost) error {
 	return appendLines(filepath.Join(p.dir, costsFile), costs...)
 }
 
-// publish prints the results and writes them if there are enough runs. If done, it deletes the progress.
-func (p *progress) publish(o options, done bool, regressions error) error {
+// publish prints the results and writes them if they belong on the page. If done, it deletes the progress.
+func (p *progress) publish(o options, published results, done bool, regressions error) error {
 	fmt.Println(p.render())
 	switch {
 	case o.runs < minRuns && !p.hasOnlyLargeRows():
@@ -76,9 +76,13 @@ func (p *progress) publish(o options, done bool, regressions error) error {
 	case o.profile != "" && len(p.Runs)+len(p.Costs)+len(p.ScaleRuns)+len(p.ClientRuns) > 0: // only a Stress records its profile
 		logf("nothing is written with PROFILE: the page's rows say which profile they are of")
 	case regressions != nil: // it would become the reference of the next run
-		logf("nothing is written after a regression: to accept it, delete the row's lines in %s and measure again", resultsDir)
+		logf("nothing is written after a regression. %s", p.waysForward())
+		return nil
+	case published.hasOtherEnvironment(o.environment):
+		logf("nothing is written, because the page describes another build or machine. %s", p.waysForward())
+		return nil
 	default:
-		if err := p.write(); err != nil {
+		if err := p.write(published); err != nil {
 			return err
 		}
 	}
@@ -91,16 +95,19 @@ func (p *progress) publish(o options, done bool, regressions error) error {
 	return nil
 }
 
+// waysForward says what to do with results that were only printed.
+func (p *progress) waysForward() string {
+	return fmt.Sprintf("To start a new page with these results, delete the files in %s, and repeat this command with BUILD=no. "+
+		"To measure again, delete %s.", resultsDir, p.dir)
+}
+
 // write replaces earlier results of the same scenarios.
-func (p *progress) write() error {
-	all, err := loadResults(resultsDir)
-	if err != nil {
-		return err
-	}
+func (p *progress) write(all results) error {
 	all.Runs = slices.DeleteFunc(all.Runs, func(r Run) bool { return len(p.runsFor(r.System, r.Row)) > 0 })
 	all.Runs = append(all.Runs, p.Runs...)
 	all.Costs = slices.DeleteFunc(all.Costs, func(c Cost) bool { return len(p.cost(c.System, c.Metric, c.Subject)) > 0 })
 	all.Costs = append(all.Costs, p.Costs...)
+	all.Costs = slices.DeleteFunc(all.Costs, Cost.isOnlyPrinted)
 	all.Stresses = slices.DeleteFunc(all.Stresses, func(s Stress) bool { return p.stressResult(s.System, s.Row) != nil })
 	all.Stresses = append(all.Stresses, p.Stresses...)
 	all.ScaleRuns = slices.DeleteFunc(all.ScaleRuns, func(old ScaleRun) bool { // a step is one row of the page

@@ -84,25 +84,22 @@ func (c *cluster) measureRates(ctx context.Context, primary string) (figures, er
 
 // measureColdRate runs an operation on mb megabytes that are not cached.
 func (c *cluster) measureColdRate(ctx context.Context, mb float64, do func() error) (rate, cpuSeconds float64, err error) {
-	const ticksPerSecond = 100
 	if err := c.emptyPageCache(ctx); err != nil {
 		return 0, 0, err
 	}
-	before, beforeErr := readCPUTicks()
+	before, beforeErr := readMachineCPU()
 	start := time.Now()
 	err = do()
 	rate = mb / time.Since(start).Seconds()
-	after, afterErr := readCPUTicks()
-	return rate, (after.busy - before.busy) / ticksPerSecond, errors.Join(err, beforeErr, afterErr)
+	after, afterErr := readMachineCPU()
+	return rate, after.busy - before.busy, errors.Join(err, beforeErr, afterErr)
 }
-
-func evict(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
 
 // emptyPageCache makes the next operation read the database and its backups from the disk, as it would if they were large.
 func (c *cluster) emptyPageCache(ctx context.Context) error {
 	syscall.Sync()
 	for _, h := range dataHosts {
-		if err := c.forEachDataFile(ctx, h, evict); err != nil {
+		if err := c.evictDatabase(ctx, h); err != nil {
 			return err
 		}
 	}
@@ -117,12 +114,28 @@ func (c *cluster) emptyPageCache(ctx context.Context) error {
 	})
 }
 
+// evictDatabase evicts the relation files of the application's database on a host.
+func (c *cluster) evictDatabase(ctx context.Context, host string) error {
+	dir, err := c.psql(ctx, host,
+		"SELECT current_setting('data_directory') || '/base/' || oid FROM pg_database WHERE datname = current_database()")
+	if err != nil {
+		return err
+	}
+	paths, err := filepath.Glob(c.hosts().Host(host).Path(dir) + "/[0-9]*")
+	for _, path := range paths {
+		if err := evictPath(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // a checkpoint deletes the files of dropped tables
+			return err
+		}
+	}
+	return err
+}
+
 func evictPath(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
-	return errors.Join(evict(f), f.Close())
+	return errors.Join(unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
 }
 
 // runServerProgram runs one of PostgreSQL's programs on the witness, where it cannot be mistaken for a part of the cluster's server.

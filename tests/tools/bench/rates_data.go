@@ -42,3 +42,8 @@ func (c *cluster) fillOrders(ctx context.Context) error {
 	_, err = c.psql(ctx, primary, append(statements, "DROP TABLE seed", awaitArchivedSQL)...)
 	return errors.Join(err, os.Remove(file))
 }
+
+const awaitArchivedSQL = `DO $$ BEGIN
+	PERFORM pg_switch_wal();
+	WHILE EXISTS (SELECT FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready') LOOP PERFORM pg_sleep(0.05); END LOOP;
+END $$`

@@ -22,7 +22,7 @@ func TestRegressions(t *testing.T) {
 		{costRatio, 0.9, ""}, {costRatio, 2, ""}, {costRatio, 0.8, "default: reads, 8 clients"},
 		{costHostCPU, 1.1, ""}, {costHostCPU, 1.3, "idle CPU"},
 		{figureBackup, 0.8, ""}, {figureBackup, 0.6, "pgha backup now"},
-		{figureDowntime, 1.5, cloudSwitchover},
+		{figureDowntime, 1.5, busySwitchover},
 	} {
 		measured := results{Costs: slices.Clone(published.Costs)}
 		for i, cost := range measured.Costs {

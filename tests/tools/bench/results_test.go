@@ -182,15 +182,15 @@ func TestStressTable(t *testing.T) {
 		return Stress{Run{System: stressPrefix + profile, Row: row, Gap: gap}, a}
 	}
 	r := results{Stresses: []Stress{
-		newResult("fast", "etcd-stalled-500", 300, Alarms{}),
-		newResult("steady", "etcd-stalled-500", 4000, Alarms{Promotions: 1, GateClosures: 2}),
-		newResult("fast", "all-etcd-stalled-3000", 5000, Alarms{Promotions: 1}),
+		newResult("fast", "etcd-stalled", 300, Alarms{}),
+		newResult("steady", "etcd-stalled", 4000, Alarms{Promotions: 1, GateClosures: 2}),
+		newResult("fast", "all-etcd-stalled", 5000, Alarms{Promotions: 1}),
 	}}
 	r.Stresses[0].Lost, r.Stresses[0].SplitBrain, r.Stresses[2].Broken = 2, 100, "it hangs"
 	got := r.stressTable()
 	for _, want := range []string{
-		"3 times for 0.5 s | none; 0.30 s; **2 writes lost**; **split-brain** for 0.10 s | – | **missed**: failover, 2× fenced; 4.00 s | – |\n",
-		"3 times for 3 s | **no recovery** within 4m0s | – | – | – |\n",
+		"3 times for 3 s | none; 0.30 s; **2 writes lost**; **split-brain** for 0.10 s | – | failover, 2× fenced; 4.00 s |\n",
+		"3 times for 3 s | **no recovery** within 4m0s | – | – |\n",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("it lacks %q:\n%s", want, got)
@@ -270,7 +270,18 @@ func TestProgressAndPublish(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.publish(o, true, nil); err != nil {
+	otherBuild := o
+	otherBuild.environment = "another build"
+	if err := p.publish(otherBuild, old, true, nil); err != nil {
+		t.Fatal(err)
+	}
+	if r, err := loadResults(resultsDir); err != nil || len(r.Runs) != len(old.Runs) {
+		t.Errorf("another build has changed the results to %d runs: %v", len(r.Runs), err)
+	}
+	if p, err = loadProgress(o); err != nil || len(p.Runs) != minRuns {
+		t.Fatalf("results that were not written are not kept: %v", err)
+	}
+	if err := p.publish(o, old, true, nil); err != nil {
 		t.Fatal(err)
 	}
 	r, err := loadResults(resultsDir)

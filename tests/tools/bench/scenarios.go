@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
-	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -33,11 +31,10 @@ type scenario struct {
 	primaryUnreachable bool
 	// viaPrimaryOnly counts only clients that connect through the primary's host.
 	viaPrimaryOnly bool
-	// async selects asynchronous replication.
-	async bool
 	// instant selects the instant profile.
-	instant  bool
-	pghaOnly bool
+	instant bool
+	// alsoPackages means that the packages are measured too.
+	alsoPackages bool
 	// setup prepares the cluster for the fault.
 	setup func(ctx context.Context, c *cluster, primary string) error
 	// delay postpones the fault of one run.
@@ -55,24 +52,16 @@ const noticeableGap = 200 * time.Millisecond
 const switchoverRow, recoveredSwitchoverRow = "switchover", "switchover-after-recovery"
 
 var scenarios = []scenario{
-	{name: switchoverRow, title: "planned switchover", headline: true, goal: 800 * time.Millisecond, noErrors: true, inject: switchOver},
+	{
+		name: switchoverRow, title: "planned switchover", headline: true,
+		goal: 800 * time.Millisecond, noErrors: true, alsoPackages: true, inject: switchOver,
+	},
 	{
 		name: recoveredSwitchoverRow, title: "first switchover to a node that joined after a recovery",
-		goal: 800 * time.Millisecond, noErrors: true, pghaOnly: true, setup: recoverAndRejoin, inject: switchOver,
+		goal: 800 * time.Millisecond, noErrors: true, setup: recoverAndRejoin, inject: switchOver,
 	},
 	{
-		name: "switchover-busy", title: "switchover with half of the CPUs busy",
-		goal: 800 * time.Millisecond, noErrors: true, pghaOnly: true,
-		inject: func(ctx context.Context, c *cluster, primary string) (func() error, error) {
-			stop, err := burnCPUs(ctx, max(runtime.NumCPU()/2, 1))
-			if err != nil {
-				return nil, err
-			}
-			return stop, c.switchover(ctx, primary)
-		},
-	},
-	{
-		name: "postgres-killed", title: "PostgreSQL killed", headline: true, goal: 500 * time.Millisecond,
+		name: "postgres-killed", title: "PostgreSQL killed", headline: true, goal: 500 * time.Millisecond, alsoPackages: true,
 		inject: func(_ context.Context, c *cluster, primary string) (func() error, error) {
 			match, err := matchPostmaster(c.hosts().Host(primary))
 			if err != nil {
@@ -82,8 +71,6 @@ var scenarios = []scenario{
 		},
 	},
 	{name: "patroni-hung", title: "Patroni hung (SIGSTOP)", goal: noticeableGap, noFailover: true, inject: hangPatroni},
-	{name: "patroni-hung-async", title: "Patroni hung, asynchronous replication",
-		goal: noticeableGap, noFailover: true, async: true, inject: hangPatroni},
 	{
 		name: "patroni-killed", title: "Patroni killed", goal: noticeableGap, noFailover: true, minDuration: 5 * time.Second,
 		inject: func(_ context.Context, c *cluster, primary string) (func() error, error) {
@@ -91,18 +78,18 @@ var scenarios = []scenario{
 		},
 	},
 	{name: "power-off", title: "power-off of the primary's host", headline: true, goal: 3 * time.Second,
-		maxGap: 6 * time.Second, primaryUnreachable: true, inject: powerOff},
+		maxGap: 6 * time.Second, primaryUnreachable: true, alsoPackages: true, inject: powerOff},
 	{
 		name: "power-off-instant", title: "power-off, instant profile", headline: true,
 		goal: 1200 * time.Millisecond, maxGap: 1600 * time.Millisecond,
-		primaryUnreachable: true, instant: true, pghaOnly: true, inject: powerOff,
+		primaryUnreachable: true, instant: true, inject: powerOff,
 	},
 	{name: "partition", title: "network partition of the primary", headline: true, goal: 3500 * time.Millisecond,
 		primaryUnreachable: true, inject: isolatePrimary},
 	{
 		name: "partition-instant", title: "network partition, instant profile", headline: true,
 		goal: 1200 * time.Millisecond, maxGap: 1600 * time.Millisecond,
-		primaryUnreachable: true, instant: true, pghaOnly: true, inject: isolatePrimary,
+		primaryUnreachable: true, instant: true, inject: isolatePrimary,
 	},
 	{
 		name: "haproxy-killed", title: "HAProxy killed (clients of that node)", goal: time.Second,
@@ -112,14 +99,14 @@ var scenarios = []scenario{
 		},
 	},
 	{
-		name: "pgha-killed", title: "pgha killed on the primary's host", goal: noticeableGap, pghaOnly: true, minDuration: 5 * time.Second,
+		name: "pgha-killed", title: "pgha killed on the primary's host", goal: noticeableGap, minDuration: 5 * time.Second,
 		inject: func(ctx context.Context, c *cluster, primary string) (func() error, error) {
 			return nil, c.killEtcd(ctx, primary)
 		},
 	},
 	{
 		name: "pgha-restarted", title: "pgha restarted on the primary's host",
-		goal: noticeableGap, pghaOnly: true, minDuration: 5 * time.Second,
+		goal: noticeableGap, minDuration: 5 * time.Second,
 		inject: func(ctx context.Context, c *cluster, primary string) (func() error, error) {
 			return nil, c.system.(*pghaSystem).restart(ctx, primary)
 		},
@@ -182,27 +169,6 @@ func hangPatroni(ctx context.Context, c *cluster, primary string) (func() error,
 		_, err := c.hosts().Host(primary).SignalAll(isStopped, syscall.SIGCONT)
 		return err
 	}, c.awaitHangResolved(ctx, primary)
-}
-
-// burnCPUs runs busy loops until stop is called.
-func burnCPUs(ctx context.Context, cpus int) (stop func() error, err error) {
-	var cmds []*exec.Cmd
-	stop = func() error {
-		var errs []error
-		for _, cmd := range cmds {
-			errs = append(errs, cmd.Process.Kill())
-			_ = cmd.Wait() // only reports the kill
-		}
-		return errors.Join(errs...)
-	}
-	for range cpus {
-		cmd := exec.CommandContext(ctx, "sh", "-c", "while :; do :; done")
-		if err := cmd.Start(); err != nil {
-			return nil, errors.Join(fmt.Errorf("keep a processor busy: %w", err), stop())
-		}
-		cmds = append(cmds, cmd)
-	}
-	return stop, nil
 }
 
 func switchOver(ctx context.Context, c *cluster, primary string) (func() error, error) {

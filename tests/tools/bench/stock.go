@@ -49,8 +49,6 @@ type stockSystem struct {
 	pool   *x509.CertPool
 	http   *http.Client
 	timers stockTimers
-
-	standby string // the replica's expected role
 }
 
 // syncStandby is the role of a replica that commits wait for.
@@ -61,7 +59,7 @@ func newStock(ctx context.Context, dir string, timers stockTimers, cloudDisks bo
 	if err != nil {
 		return nil, err
 	}
-	return &stockSystem{lab: l, dir: dir, timers: timers, standby: syncStandby,
+	return &stockSystem{lab: l, dir: dir, timers: timers,
 		http: &http.Client{Transport: &http.Transport{DialContext: l.Dial, DisableKeepAlives: true}}}, nil
 }
 
@@ -255,7 +253,7 @@ func (s *stockSystem) checkHealth(ctx context.Context) (string, error) {
 			switch {
 			case m.Role == "leader" && (leader.Name == "" || leader.Name == m.Name):
 				leader = m
-			case m.Role == s.standby && (m.Lag == 0.0 || m.Role == syncStandby): // under load, the lag is never 0
+			case m.Role == syncStandby:
 				standby = m
 			default:
 				return "", fmt.Errorf("%s has no place in a whole cluster: %+v", m.Name, m)
@@ -305,11 +303,6 @@ func (s *stockSystem) request(ctx context.Context, method, host string, port int
 func (s *stockSystem) switchover(ctx context.Context, from string) error {
 	return s.request(ctx, http.MethodPost, from, patroniPort,
 		"/switchover", map[string]string{"leader": from, "candidate": otherDataNode(from)}, nil)
-}
-
-func (s *stockSystem) setSynchronous(ctx context.Context, primary string, synchronous bool) error {
-	s.standby = map[bool]string{true: syncStandby, false: "replica"}[synchronous]
-	return s.request(ctx, http.MethodPatch, primary, patroniPort, "/config", map[string]bool{"synchronous_mode": synchronous}, nil)
 }
 
 func (s *stockSystem) killEtcd(_ context.Context, host string) error {

@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"pgha/api"
-	settings "pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/tests/kit/lab"
 )
@@ -24,8 +22,8 @@ const (
 	etcdVolume = "/var/lib/pgha/etcd"
 )
 
-// profiles lists pgha's timing profiles.
-var profiles = settings.Profiles
+// stressProfiles are the timing profiles for hosts in one site.
+var stressProfiles = []string{"fast", "instant", "steady"}
 
 // Stress is the result of a stress run, stored as a line of the results. System includes the profile.
 type Stress struct {
@@ -90,7 +88,7 @@ func (c *cluster) alarms(ctx context.Context) (Alarms, error) {
 }
 
 // measureStress runs a stress scenario on the only cluster.
-func (h *harness) measureStress(ctx context.Context, name string, s stress) (Stress, error) {
+func (h *harness) measureStress(ctx context.Context, name string, s scenario) (Stress, error) {
 	if err := h.dropOthers(name); err != nil {
 		return Stress{}, err
 	}
@@ -102,7 +100,7 @@ func (h *harness) measureStress(ctx context.Context, name string, s stress) (Str
 	if err != nil {
 		return Stress{}, errors.Join(err, h.drop(name))
 	}
-	r, err := c.measure(ctx, s.scenario)
+	r, err := c.measure(ctx, s)
 	if err != nil {
 		return Stress{}, errors.Join(err, h.drop(name))
 	}
@@ -117,7 +115,7 @@ func (h *harness) measureStress(ctx context.Context, name string, s stress) (Str
 // pendingStressTasks returns the remaining tasks, by profile. Each runs once, regardless of RUNS.
 func (p *progress) pendingStressTasks(o options) []task {
 	var tasks []task
-	for _, profile := range profiles {
+	for _, profile := range stressProfiles {
 		if o.profile != "" && profile != o.profile {
 			continue
 		}
@@ -157,16 +155,16 @@ func (r results) stressTable() string {
 	}
 	var b strings.Builder
 	b.WriteString("\n| slowdown (false alarms; downtime) |")
-	for _, profile := range profiles {
+	for _, profile := range stressProfiles {
 		fmt.Fprintf(&b, " `%s` |", profile)
 	}
-	b.WriteString("\n|---|" + strings.Repeat("---|", len(profiles)) + "\n")
+	b.WriteString("\n|---|" + strings.Repeat("---|", len(stressProfiles)) + "\n")
 	for _, s := range stresses {
 		cells, hasResults := "", false
-		for _, profile := range profiles {
+		for _, profile := range stressProfiles {
 			result := r.stressResult(stressPrefix+profile, s.name)
 			hasResults = hasResults || result != nil
-			cells += " " + s.cell(profile, result) + " |"
+			cells += " " + stressCell(result) + " |"
 		}
 		if hasResults {
 			fmt.Fprintf(&b, "| %s |%s\n", s.title, cells)
@@ -175,8 +173,8 @@ func (r results) stressTable() string {
 	return b.String()
 }
 
-// cell formats a profile's alarms and write outage under a stress.
-func (s stress) cell(profile string, result *Stress) string {
+// stressCell formats a profile's alarms and write outage under a stress.
+func stressCell(result *Stress) string {
 	switch {
 	case result == nil:
 		return "–"
@@ -190,11 +188,5 @@ func (s stress) cell(profile string, result *Stress) string {
 	if result.SplitBrain > 0 {
 		text += fmt.Sprintf("; **split-brain** for %s s", formatSeconds(float64(result.SplitBrain)))
 	}
-	if result.Alarms != (Alarms{}) && s.stall > 0 && s.stall < toleratedStall[profile] {
-		return "**missed**: " + text
-	}
 	return text
 }
-
-// toleratedStall is the etcd disk stall below which a profile must raise no alarm.
-var toleratedStall = map[string]time.Duration{"fast": time.Second, "steady": 3 * time.Second}

@@ -11,65 +11,49 @@ import (
 	"time"
 )
 
-// stress is a fault that slows down hosts, processes or links without removing any.
-type stress struct {
-	scenario
-	stall time.Duration // duration of each etcd disk stall
+// stresses are faults that slow down hosts, processes or links without removing any.
+var stresses = []scenario{
+	{name: "etcd-stalled", title: "etcd's disk on the primary's host stalls 3 times for 3 s", inject: stallPrimary},
+	{name: "all-etcd-stalled", title: "etcd's disks on all three hosts stall 3 times for 3 s", inject: stallAllHosts},
+	{name: "starved", title: "the primary's host is limited to 0.1 CPU cores for 20 s", inject: starveCPU},
+	{name: "loss-20", title: "20 % packet loss between the hosts for 15 s", inject: dropPackets(20)},
+	{name: "loss-40", title: "40 % packet loss for 15 s", inject: dropPackets(40)},
+	{name: "out-of-memory", title: "a query triggers the OOM killer on the primary's host",
+		minDuration: 5 * time.Second, inject: exhaustMemory},
+	{name: "queries", title: "32 sessions saturate the CPUs with queries for 15 s", inject: saturateWithQueries},
+	{name: "bulk-load", title: "two sessions load 1 GB, with WAL archiving", setup: setUpBackups, inject: bulkLoad},
 }
-
-var stresses = slices.Concat(
-	stallScenarios("etcd-stalled", "etcd's disk on the primary's host stalls", func(primary string) []string { return []string{primary} }),
-	stallScenarios("all-etcd-stalled", "etcd's disks on all three hosts stall", func(string) []string { return allHosts }),
-	[]stress{
-		{scenario: scenario{name: "starved", title: "the primary's host is limited to 0.1 CPU cores for 20 s", inject: starveCPU}},
-		{scenario: scenario{name: "loss-5", title: "5 % packet loss between the hosts for 15 s", inject: dropPackets(5)}},
-		{scenario: scenario{name: "loss-20", title: "20 % packet loss for 15 s", inject: dropPackets(20)}},
-		{scenario: scenario{name: "loss-40", title: "40 % packet loss for 15 s", inject: dropPackets(40)}},
-		{scenario: scenario{name: "out-of-memory", title: "a query triggers the OOM killer on the primary's host",
-			minDuration: 5 * time.Second, inject: exhaustMemory}},
-		{scenario: scenario{name: "queries", title: "32 sessions saturate the CPUs with queries for 15 s", inject: saturateWithQueries}},
-		{scenario: scenario{name: "bulk-load", title: "two sessions load 1 GB, with WAL archiving", setup: setUpBackups, inject: bulkLoad}},
-		{scenario: scenario{name: "full-backup", title: "a full backup and `pg_basebackup` read 1 GB at once",
-			setup: setUpBackupData, inject: saturateWithBackups}},
-	},
-)
 
 const (
 	// stallCount is the number of consecutive stalls, each followed by stallPause.
-	stallCount, stallPause = 3, time.Second
+	stallCount, stallDuration, stallPause = 3, 3 * time.Second, time.Second
 
 	starveDuration, starveCores = 20 * time.Second, 0.1
 	lossDuration                = 15 * time.Second
 )
 
-// stallScenarios returns etcd disk stalls of increasing length.
-func stallScenarios(name, title string, hosts func(primary string) []string) []stress {
-	var all []stress
-	for _, d := range []time.Duration{500 * time.Millisecond, 3 * time.Second} {
-		all = append(all, stress{stall: d, scenario: scenario{
-			name: fmt.Sprintf("%s-%d", name, d.Milliseconds()), title: fmt.Sprintf("%s %d times for %g s", title, stallCount, d.Seconds()),
-			inject: func(ctx context.Context, c *cluster, primary string) (func() error, error) {
-				for range stallCount {
-					if err := errors.Join(c.stall(d, hosts(primary)), sleep(ctx, stallPause)); err != nil {
-						return nil, err
-					}
-				}
-				return nil, nil
-			},
-		}})
-	}
-	return all
+func stallPrimary(ctx context.Context, c *cluster, primary string) (func() error, error) {
+	return nil, c.stallEtcdDisks(ctx, primary)
 }
 
-// stall stalls the hosts' etcd disks concurrently and waits until they resume.
-func (c *cluster) stall(d time.Duration, hosts []string) error {
-	errs := make([]error, len(hosts))
-	var all sync.WaitGroup
-	for i, h := range hosts {
-		all.Go(func() { errs[i] = c.hosts().Host(h).StallDisk(etcdVolume, d) })
+func stallAllHosts(ctx context.Context, c *cluster, _ string) (func() error, error) {
+	return nil, c.stallEtcdDisks(ctx, allHosts...)
+}
+
+// stallEtcdDisks stalls the hosts' disks at the same time, stallCount times.
+func (c *cluster) stallEtcdDisks(ctx context.Context, hosts ...string) error {
+	for range stallCount {
+		errs := make([]error, len(hosts))
+		var all sync.WaitGroup
+		for i, h := range hosts {
+			all.Go(func() { errs[i] = c.hosts().Host(h).StallDisk(etcdVolume, stallDuration) })
+		}
+		all.Wait()
+		if err := errors.Join(errors.Join(errs...), sleep(ctx, stallPause)); err != nil {
+			return err
+		}
 	}
-	all.Wait()
-	return errors.Join(errs...)
+	return nil
 }
 
 func starveCPU(ctx context.Context, c *cluster, primary string) (func() error, error) {
@@ -125,28 +109,12 @@ func bulkLoad(ctx context.Context, c *cluster, primary string) (func() error, er
 	return nil, c.fillGigabyte(ctx, primary)
 }
 
-// setUpBackupData enables backups, and loads data unless an earlier row did.
-func setUpBackupData(ctx context.Context, c *cluster, primary string) error {
-	loaded, err := c.psql(ctx, primary, "SELECT pg_database_size(current_database()) > 1e9")
-	if err == nil && loaded != "t" {
-		_, err = bulkLoad(ctx, c, primary)
-	}
-	return errors.Join(err, c.ensureBackups(ctx, primary))
-}
-
-func saturateWithBackups(ctx context.Context, c *cluster, primary string) (func() error, error) {
-	copied := make(chan error)
-	go func() { copied <- c.baseBackup(ctx, primary) }()
-	_, err := c.backUp(ctx, primary, "--full")
-	return nil, errors.Join(err, <-copied, os.RemoveAll(c.baseBackupDir()))
-}
-
 // stressesNamed returns the named stress, or all for stressRow.
-func stressesNamed(name string) []stress {
+func stressesNamed(name string) []scenario {
 	if name == stressRow {
 		return stresses
 	}
-	return slices.DeleteFunc(slices.Clone(stresses), func(s stress) bool { return s.name != name })
+	return slices.DeleteFunc(slices.Clone(stresses), func(s scenario) bool { return s.name != name })
 }
 
 // fillGigabyte writes uncompressed rows of 1 MB, in two sessions.

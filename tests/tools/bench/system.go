@@ -43,8 +43,6 @@ type system interface {
 	// checkHealth returns the primary's host, or an error that explains why the cluster is unhealthy.
 	checkHealth(ctx context.Context) (primary string, err error)
 	switchover(ctx context.Context, from string) error
-	// setSynchronous switches synchronous replication, which is initially on.
-	setSynchronous(ctx context.Context, primary string, synchronous bool) error
 	// psql runs statements in the application's database as the superuser on a host, and returns their output.
 	psql(ctx context.Context, host string, statements ...string) (string, error)
 	// setParameters changes PostgreSQL's parameters on all nodes and restarts the servers.
@@ -84,13 +82,12 @@ func runPsql(ctx context.Context, h *lab.Host, socketDir string, statements []st
 // cluster is a running system and its benchmark state.
 type cluster struct {
 	system
-	name string
-	ids  atomic.Int64
-	// async and instant track the current replication mode and profile.
-	async, instant bool
-	demand         demand
-	data           dataSet
-	dir            string // holds the client histories
+	name    string
+	ids     atomic.Int64
+	instant bool // whether the profile is instant now
+	demand  demand
+	data    dataSet
+	dir     string // holds the client histories
 }
 
 // demand describes the client load. The zero value is the default load.
@@ -116,7 +113,7 @@ func (c *cluster) target(host string, port uint16, dial func(context.Context, st
 	}
 	cfg.DialFunc = dial
 	t := faults.Target{Config: cfg, ServerNames: map[string]string{}, ViaHAProxy: port == readWritePort}
-	for _, h := range c.dataNodes() {
+	for _, h := range dataHosts {
 		t.ServerNames[c.hosts().Host(h).Addr().String()] = h
 	}
 	return t, nil
@@ -178,16 +175,6 @@ func (c *cluster) rowIDs(ctx context.Context, host string, first int64) (map[int
 
 func hostPort(h *lab.Host, port int) string {
 	return net.JoinHostPort(h.Addr().String(), strconv.Itoa(port))
-}
-
-// dataNodes are the cluster's hosts with PostgreSQL.
-func (c *cluster) dataNodes() (names []string) {
-	for _, h := range c.hosts().Hosts() {
-		if h.Name() != witness {
-			names = append(names, h.Name())
-		}
-	}
-	return names
 }
 
 func otherDataNode(host string) string {
