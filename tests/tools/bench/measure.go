@@ -36,11 +36,10 @@ type workload struct {
 	history *faults.History
 	clients []*faults.Client
 	ids     *atomic.Int64
-	nodes   []string // the nodes through which clients connect
 }
 
 func (c *cluster) newWorkload() *workload {
-	return &workload{history: faults.NewHistory(), nodes: dataHosts, ids: &c.ids}
+	return &workload{history: faults.NewHistory(), ids: &c.ids}
 }
 
 func (w *workload) add(name string, t faults.Target) {
@@ -50,7 +49,7 @@ func (w *workload) add(name string, t faults.Target) {
 // startProbers starts a workload with only the probers, so that their sessions are as old as a pool's when the fault occurs.
 func (c *cluster) startProbers() (*workload, error) {
 	w := c.newWorkload()
-	for _, h := range w.nodes {
+	for _, h := range dataHosts {
 		prober, err := c.target(h, postgresPort, c.hosts().Host(h).Dial)
 		if err != nil {
 			w.stop()
@@ -69,7 +68,7 @@ func (c *cluster) startWorkload(ctx context.Context) (*workload, error) {
 	}
 	n := cmp.Or(c.demand.clients, defaultClients)
 	for i := range n {
-		h := w.nodes[i%len(w.nodes)]
+		h := dataHosts[i%len(dataHosts)]
 		client, err := c.target(h, readWritePort, c.hosts().Dial)
 		if err == nil {
 			err = sleep(ctx, clientInterval/time.Duration(n))
@@ -85,7 +84,7 @@ func (c *cluster) startWorkload(ctx context.Context) (*workload, error) {
 		if c.demand.keepSessions {
 			client.ReconnectInterval, client.Delay, client.Pooled = 0, clientInterval, true
 		}
-		w.add(fmt.Sprintf("%s visitor %d", h, i/len(w.nodes)+1), client)
+		w.add(fmt.Sprintf("%s visitor %d", h, i/len(dataHosts)+1), client)
 	}
 	return w, nil
 }
@@ -161,15 +160,15 @@ func (w *workload) awaitServed(ctx context.Context, anyNode bool) error {
 				last = op.Err
 			}
 		}
-		if want := len(w.nodes); len(got) < want && (!anyNode || len(got) == 0) {
+		if want := len(dataHosts); len(got) < want && (!anyNode || len(got) == 0) {
 			return fmt.Errorf("they are by way of %d of %d hosts; last error: %s", len(got), want, last)
 		}
 		return nil
 	})
 }
 
-// applySettings gives the cluster a scenario's profile, and waits until it is healthy.
-func (c *cluster) applySettings(ctx context.Context, f scenario) (primary string, err error) {
+// applyProfile gives the cluster a scenario's profile, and waits until it is healthy.
+func (c *cluster) applyProfile(ctx context.Context, f scenario) (primary string, err error) {
 	primary, err = c.awaitHealthy(ctx)
 	if err != nil {
 		return "", err
@@ -188,7 +187,7 @@ func (c *cluster) applySettings(ctx context.Context, f scenario) (primary string
 func (c *cluster) measure(parent context.Context, f scenario) (Run, error) {
 	ctx, cancel := context.WithTimeoutCause(parent, waitTimeout, fmt.Errorf("not within %s", waitTimeout))
 	defer cancel()
-	primary, err := c.applySettings(ctx, f)
+	primary, err := c.applyProfile(ctx, f)
 	if err != nil {
 		return Run{}, err
 	}
