@@ -45,8 +45,8 @@ func largeRowsNamed(name string) (rows []largeRow) {
 	return rows
 }
 
-func (c Cost) isOnlyPrinted() bool {
-	return slices.ContainsFunc(largeRows, func(r largeRow) bool { return r.name == c.Subject && !r.alsoTuned })
+func (c Cost) isPublished() bool {
+	return !slices.ContainsFunc(largeRows, func(r largeRow) bool { return r.name == c.Subject && !r.alsoTuned })
 }
 
 // hasOnlyLargeRows reports whether there are results, and all of them are of largeRows.

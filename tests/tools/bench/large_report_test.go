@@ -1,8 +1,13 @@
 package main
 
 import (
+	"errors"
+	"io/fs"
+	"os"
 	"strings"
 	"testing"
+
+	"pgha/tests/kit/must"
 )
 
 func TestCloudGoals(t *testing.T) {
@@ -30,5 +35,23 @@ func TestSteadyRate(t *testing.T) {
 	}
 	if got := steadyRate(samples[:3], 1000); got != 0 {
 		t.Errorf("the rate of half a copy is %g", got)
+	}
+}
+
+func TestRowsWithoutReferenceKeepNoProgress(t *testing.T) {
+	p := &progress{dir: t.TempDir(), results: results{Costs: []Cost{{System: "pgha", Subject: cloudCopy}}}}
+	published := results{Runs: []Run{{On: "another build"}}}
+	must.Succeed(t, p.publish(options{runs: 1}, published, true, nil))
+	if _, err := os.Stat(p.dir); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("the same command would print the old results again: %v", err)
+	}
+}
+
+func TestStressRefusesProfileWithoutColumn(t *testing.T) {
+	t.Setenv("PGHA_BIN", "pgha")
+	t.Setenv("ROWS", stressRow)
+	t.Setenv("PROFILE", "wide")
+	if _, err := readOptions(t.Context()); err == nil || !strings.Contains(err.Error(), "choose from fast") {
+		t.Errorf("got %v", err)
 	}
 }

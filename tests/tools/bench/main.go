@@ -119,6 +119,9 @@ func readOptions(ctx context.Context) (options, error) {
 			o.scenarios = append(o.scenarios, scenarios[i])
 		}
 	}
+	if len(o.stresses) > 0 && o.profile != "" && !slices.Contains(stressProfiles, o.profile) {
+		return o, fmt.Errorf("ROWS=stress has no profile %s: choose from %s", o.profile, strings.Join(stressProfiles, ", "))
+	}
 	if names := namesIn("SYSTEMS"); len(names) > 0 {
 		o.systems = names
 		for _, name := range names {

@@ -71,6 +71,8 @@ func (p *progress) addCosts(costs []Cost) error {
 func (p *progress) publish(o options, published results, done bool, regressions error) error {
 	fmt.Println(p.render())
 	switch {
+	case p.hasOnlyLargeRows() && !slices.ContainsFunc(p.Costs, Cost.isPublished):
+		logf("nothing is written for rows without a reference")
 	case o.runs < minRuns && !p.hasOnlyLargeRows():
 		logf("nothing is written for fewer than %d runs", minRuns)
 	case o.profile != "" && len(p.Runs)+len(p.Costs)+len(p.ScaleRuns)+len(p.ClientRuns) > 0: // only a Stress records its profile
@@ -107,7 +109,7 @@ func (p *progress) write(all results) error {
 	all.Runs = append(all.Runs, p.Runs...)
 	all.Costs = slices.DeleteFunc(all.Costs, func(c Cost) bool { return len(p.cost(c.System, c.Metric, c.Subject)) > 0 })
 	all.Costs = append(all.Costs, p.Costs...)
-	all.Costs = slices.DeleteFunc(all.Costs, Cost.isOnlyPrinted)
+	all.Costs = slices.DeleteFunc(all.Costs, func(c Cost) bool { return !c.isPublished() })
 	all.Stresses = slices.DeleteFunc(all.Stresses, func(s Stress) bool { return p.stressResult(s.System, s.Row) != nil })
 	all.Stresses = append(all.Stresses, p.Stresses...)
 	all.ScaleRuns = slices.DeleteFunc(all.ScaleRuns, func(old ScaleRun) bool { // a step is one row of the page
