@@ -6,11 +6,13 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"pgha/internal/base/wal"
+	"pgha/tests/kit/must"
 )
 
 func walName(timeline, number uint32) string {
@@ -23,6 +25,7 @@ func TestDecideUnarchived(t *testing.T) {
 		many = append(many, walName(1, i))
 	}
 	five := []string{walName(1, 3), walName(1, 4), walName(1, 5), walName(2, 5), walName(2, 6)}
+	histories := []string{"00000002.history", "00000003.history", "00000004.history"}
 	for _, tc := range []struct {
 		name            string
 		marked, present []string
@@ -38,9 +41,9 @@ func TestDecideUnarchived(t *testing.T) {
 		{"not known, and too many: the newest", many, many, "", many[72:]},
 		{"known: all of them", many, many, walName(1, 9), many[10:]},
 		{"files that are gone", five, five[:4], walName(1, 5), five[3:4]},
-		{"histories are always archived", []string{"00000002.history", walName(2, 6)},
-			[]string{walName(2, 6), "00000002.history"}, walName(2, 6), []string{"00000002.history"}},
-		{"others are not", []string{walName(1, 3) + ".00000028.backup", "x"}, []string{walName(1, 3) + ".00000028.backup", "x"}, "", nil},
+		{"history files from the timeline of the last on", histories, histories, walName(3, 6), histories[1:]},
+		{"all history files if the last is not known", histories, histories, "", histories},
+		{"no other files", []string{walName(1, 3) + ".00000028.backup", "x"}, []string{walName(1, 3) + ".00000028.backup", "x"}, "", nil},
 	} {
 		if diff := cmp.Diff(tc.want, decideUnarchived(tc.marked, tc.present, tc.last), cmpopts.EquateEmpty()); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", tc.name, diff)
@@ -73,6 +76,26 @@ func TestRearchive(t *testing.T) {
 	}
 	if _, err := Rearchive(filepath.Join(dir, "none"), ""); err == nil {
 		t.Error("no error without a data directory")
+	}
+}
+
+// A former primary keeps the marks of the files that it could not archive.
+func TestBacklogBeginsAtPromotion(t *testing.T) {
+	dir := t.TempDir()
+	status := filepath.Join(dir, "pg_wal/archive_status")
+	must.Succeed(t, os.MkdirAll(status, 0o700))
+	hourAgo := time.Now().Add(-time.Hour)
+	for _, name := range []string{"../" + walName(1, 3), "../" + walName(2, 4), walName(1, 3) + ".ready", walName(2, 4) + ".done"} {
+		must.Succeed(t, os.WriteFile(filepath.Join(status, name), nil, 0o600))
+		must.Succeed(t, os.Chtimes(filepath.Join(status, name), hourAgo, hourAgo))
+	}
+	promotion := time.Now()
+	_, err := Rearchive(dir, walName(1, 3))
+	must.Succeed(t, err)
+	backlog, err := Backlog(dir)
+	must.Succeed(t, err)
+	if backlog.Waiting != 2 || backlog.Since.Before(promotion.Truncate(time.Second)) {
+		t.Errorf("the backlog is %+v, want 2 files since %v", backlog, promotion)
 	}
 }
 
