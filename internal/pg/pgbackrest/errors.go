@@ -174,8 +174,10 @@ var errorRules = []errorRule{
 	// These precede the next rule, which would blame the repository for a failed connection to PostgreSQL.
 	{CodeNoPrimary, re(`DbConnectError[^\n]*failed: ([^\n]+)`), "PostgreSQL does not answer ($1): see pgha status"},
 	{CodeNoPrimary, nil, "PostgreSQL does not answer or is not a primary: see pgha status"},
-	{0, re(`server closed the connection unexpectedly|terminating connection (due to (admin|immediate|unexpected)|because of crash)`),
-		"PostgreSQL ended the session, as it does in a failover or a restart: see pgha status, and repeat the command"},
+	// pgBackRest asks for a "NULL result" if the session has ended between two queries.
+	{0, re(`server closed the connection unexpectedly|terminating connection (due to (admin|immediate|unexpected)|because of crash)|` +
+		`NULL result required to complete request`),
+		"PostgreSQL ended the session, as it does in a switchover, a failover or a restart: see pgha status, and repeat the command"},
 	{0, re(`unable to get address for|timeout connecting to|timeout after \d+ms waiting for|unable to connect to|HostConnectError|ServiceError`),
 		"the repository does not answer ({line}): check the network and the repository's address"},
 	{0, re(`timeout before standby`), "the replica did not replay the WAL up to the backup's start in time: see its lag in pgha status"},

@@ -60,6 +60,7 @@ func TestErrorMessages(t *testing.T) {
 		{56, "WARN: unable to check pg1: [DbConnectError] unable to connect to 'dbname='postgres' port=5442'",
 			"PostgreSQL does not answer"},
 		{57, "ERROR: [057]: unable to execute query 'select 1': server closed the connection unexpectedly", "PostgreSQL ended the session"},
+		{101, "ERROR: [101]: NULL result required to complete request", "PostgreSQL ended the session, as it does in a switchover"},
 		{125, "ERROR: [125]: remote-0 process on 'n2' terminated unexpectedly [0]", "lost its connection to n2: see"},
 		{1, "", "(error 1)"},
 	} {
