@@ -944,6 +944,7 @@ PATCHES = (
     Patch('pgha_slots.pause_after_failed_login', 'retries a failed login without a pause'),
     Patch('pgha_keepalive.install', 'needs a TLS handshake for each health check'),
     Patch('pgha_dns.install', 'waits for DNS at its start'),
+    Patch('pgha_cache.install', SLOWER),
     Patch(patch_sync_replication,
           uses='SyncHandler._postgresql SyncHandler._primary_flush_lsn SyncHandler._synchronous_standby_names '
                'ConfigHandler._server_parameters'),
