@@ -2,42 +2,35 @@ package main
 
 import (
 	"fmt"
-	"os"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/prometheus/procfs"
 )
 
-// cpuTicks is the machine's CPU time since boot.
-type cpuTicks struct{ idle, total uint64 }
+// cpuSeconds is the machine's CPU time since boot.
+type cpuSeconds struct{ idle, total float64 }
 
-// readCPUTicks returns zero if /proc/stat is unavailable.
-func readCPUTicks() cpuTicks {
-	data, err := os.ReadFile("/proc/stat")
+// readCPUSeconds returns zero if /proc/stat is unavailable.
+func readCPUSeconds() cpuSeconds {
+	proc, err := procfs.NewDefaultFS()
 	if err != nil {
-		return cpuTicks{}
+		return cpuSeconds{}
 	}
-	first, _, _ := strings.Cut(string(data), "\n")
-	var t cpuTicks
-	for i, field := range strings.Fields(first) {
-		n, err := strconv.ParseUint(field, 10, 64)
-		if err != nil || i > 8 { // skip the label, and guest time, which user time includes
-			continue
-		}
-		t.total += n
-		if i == 4 {
-			t.idle = n
-		}
+	stat, err := proc.Stat()
+	if err != nil {
+		return cpuSeconds{}
 	}
-	return t
+	cpu := stat.CPUTotal // its user time includes the guest time
+	return cpuSeconds{idle: cpu.Idle, total: cpu.User + cpu.Nice + cpu.System + cpu.Idle + cpu.Iowait + cpu.IRQ + cpu.SoftIRQ + cpu.Steal}
 }
 
 // idleSince formats the idle share of CPU time. A high share means that more packages could run in parallel.
-func (t cpuTicks) idleSince(before cpuTicks) string {
-	if t.total <= before.total {
+func (c cpuSeconds) idleSince(before cpuSeconds) string {
+	if c.total <= before.total {
 		return "idle time unknown"
 	}
-	return fmt.Sprintf("processors idle for %d %% of it", 100*(t.idle-before.idle)/(t.total-before.total))
+	return fmt.Sprintf("processors idle for %.0f %% of it", 100*(c.idle-before.idle)/(c.total-before.total))
 }
 
 // parseCPUTime reads the line that tests/tools/cputime.sh prints after a test binary has ended.

@@ -64,14 +64,14 @@ func runCommandLine(ctx context.Context) error {
 
 // run executes the jobs and prints the summary. It returns an error unless the tests pass.
 func run(ctx context.Context, out io.Writer, jobs []job) error {
-	before := readCPUTicks()
+	before := readCPUSeconds()
 	reports, errs := make([]*report, len(jobs)), make([]error, len(jobs))
 	var running sync.WaitGroup
 	for i, j := range jobs {
 		running.Go(func() { reports[i], errs[i] = j.run(out) })
 	}
 	running.Wait()
-	idle := readCPUTicks().idleSince(before)
+	idle := readCPUSeconds().idleSince(before)
 	for i, j := range jobs {
 		if j.retry && errs[i] == nil {
 			errs[i] = j.retryFailures(ctx, reports[i])

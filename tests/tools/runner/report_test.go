@@ -77,10 +77,10 @@ func TestAbridge(t *testing.T) {
 }
 
 func TestCPUIdleShare(t *testing.T) {
-	if got := (cpuTicks{idle: 30, total: 200}).idleSince(cpuTicks{idle: 5, total: 100}); got != "processors idle for 25 % of it" {
+	if got := (cpuSeconds{idle: 30, total: 200}).idleSince(cpuSeconds{idle: 5, total: 100}); got != "processors idle for 25 % of it" {
 		t.Error(got)
 	}
-	if now := readCPUTicks(); now.total == 0 || now.idle > now.total {
+	if now := readCPUSeconds(); now.total == 0 || now.idle > now.total {
 		t.Errorf("read %+v", now)
 	}
 }
