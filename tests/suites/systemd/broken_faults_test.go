@@ -177,9 +177,10 @@ rights() {
 }
 password() { sql -c "SELECT rolpassword FROM pg_authid WHERE rolname = '$role'"; }
 revoke() {
-	for database in $(sql -c 'SELECT datname FROM pg_database WHERE datallowconn'); do
-		sql -d "$database" -c "DROP OWNED BY $role"
-	done
+	sql -c 'SELECT datname FROM pg_database WHERE datallowconn' >databases
+	while IFS= read -r database; do
+		sql -d "$database" -c "DROP OWNED BY $role" </dev/null
+	done <databases
 }`
 
 // roleFaults damage a database role.
