@@ -194,7 +194,8 @@ func roleFaults(role string) []hostFault {
 		faults = append(faults,
 			hostFault{how: "password", inject: `password >old; sql -c "ALTER ROLE $role PASSWORD 'another'"; password >new`,
 				isWhole: `now=$(password) && test "$now" != "$(cat new)"`, undo: `sql -c "ALTER ROLE $role PASSWORD '$(cat old)'"`},
-			hostFault{how: "dropped", inject: `revoke; sql -c "DROP ROLE $role"`, isWhole: hasRights},
+			// pgha may have granted rights again since revoke, so one transaction removes them and the role.
+			hostFault{how: "dropped", inject: `revoke; sql -c "DROP OWNED BY $role; DROP ROLE $role"`, isWhole: hasRights},
 			hostFault{how: "stripped", isWhole: hasRights, inject: `revoke; sql -c "ALTER ROLE $role NOSUPERUSER NOREPLICATION"
 				for group in $(sql -c "SELECT roleid::regrole FROM pg_auth_members WHERE member = '$role'::regrole"); do
 					sql -c "REVOKE $group FROM $role"
