@@ -66,7 +66,8 @@ func (m *Manager) RearchiveBeforePromotion() {
 	if v.UsesLocalRepos() {
 		go m.local.ExcludeUnreachable(v) // the promotion does not wait
 	}
-	files, err := archiving.Rearchive(m.n.Config.Postgres.DataDir, m.n.Peers.LastArchivedWAL())
+	progress := archiving.Progress{Last: m.n.Peers.LastArchivedWAL(), Since: v.Since, Switches: m.n.World().View.History}
+	files, err := archiving.Rearchive(m.n.Config.Postgres.DataDir, progress)
 	if err != nil {
 		m.n.Log.Warn("WAL that the former primary had not archived may be missing in the repository", "err", err)
 		return

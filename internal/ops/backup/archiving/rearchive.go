@@ -1,9 +1,7 @@
 package archiving
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,19 +10,35 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/wal"
+	"pgha/internal/pg/patroni"
 )
 
+// Progress is what a replica knows about the archiving of the former primary.
+type Progress struct {
+	Last     string                 // the newest file known to be archived, or ""
+	Since    time.Time              // the start of uninterrupted archiving
+	Switches []patroni.HistoryEntry // the ends of the earlier timelines
+}
+
+// hasHistoryBefore reports whether the repository has the history files that precede a timeline with archived WAL. The first
+// promotion during archiving queues them all, including those from a time when archiving was off or suspended.
+func (p Progress) hasHistoryBefore(timeline uint32) bool {
+	return slices.ContainsFunc(p.Switches, func(end patroni.HistoryEntry) bool {
+		at, err := time.Parse(time.RFC3339, end.Timestamp)
+		return err == nil && at.After(p.Since) && end.Timeline < int(timeline)
+	})
+}
+
 // Rearchive marks the WAL that the former primary has not archived as ready in a replica's data directory, and returns the file
-// names. It must run before the promotion, because a later checkpoint may delete the files. For last, see [decideUnarchived]. It
-// is idempotent.
-func Rearchive(dataDir, last string) ([]string, error) {
+// names. It must run before the promotion, because a later checkpoint may delete the files. It is idempotent.
+func Rearchive(dataDir string, progress Progress) ([]string, error) {
 	walDir := filepath.Join(dataDir, "pg_wal")
 	status := filepath.Join(walDir, "archive_status")
 	present, err := ListTrimSuffix(walDir, "")
 	if err != nil {
 		return nil, err
 	}
-	marked, err := ListTrimSuffix(status, ".done")
+	marks, err := ListTrimSuffix(status, "")
 	if err != nil {
 		return nil, err
 	}
@@ -33,33 +47,28 @@ func Rearchive(dataDir, last string) ([]string, error) {
 		return nil, fmt.Errorf("list unarchived WAL: %w", err)
 	}
 	defer func() { _ = dir.Close() }()
-	files := slices.DeleteFunc(decideUnarchived(marked, present, last), func(name string) bool { return isPlaceholder(walDir, name) })
+	files := decideUnarchived(trimSuffix(marks, ".done"), present, progress)
+	files = slices.DeleteFunc(files, func(name string) bool { return isPlaceholder(walDir, name) })
 	for _, name := range files {
 		if err := dir.Rename(name+".done", name+".ready"); err != nil {
 			return nil, fmt.Errorf("queue a WAL file for archiving: %w", err)
 		}
 	}
-	if len(files) > 0 {
-		err = fsx.SyncDir(status)
+	resetBacklogAge(dir, slices.Concat(files, trimSuffix(marks, ".ready")))
+	if len(files) == 0 {
+		return nil, nil
 	}
-	return files, errors.Join(err, resetBacklogAge(dir))
+	return files, fsx.SyncDir(status)
 }
 
-// resetBacklogAge dates all marks of unarchived files now, because [Backlog] reads the age from them. A replica archives nothing, so
+// resetBacklogAge dates the marks of unarchived files now, because [Backlog] reads the age from them. A replica archives nothing, so
 // the marks that remain from its earlier time as the primary would look like a failure of the repository.
-func resetBacklogAge(status *os.Root) error {
-	waiting, err := ListTrimSuffix(status.Name(), ".ready")
-	if err != nil {
-		return err
-	}
+func resetBacklogAge(status *os.Root, waiting []string) {
 	now := time.Now()
 	for _, name := range waiting {
-		// A restartpoint may delete the mark meanwhile.
-		if err := status.Chtimes(name+".ready", now, now); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("date an unarchived WAL file: %w", err)
-		}
+		// A restartpoint may delete the mark meanwhile. Any other error causes at most an early warning.
+		_ = status.Chtimes(name+".ready", now, now)
 	}
-	return nil
 }
 
 // isPlaceholder recognizes the history file of a skipped timeline. The repository may hold a real one with that name.
@@ -77,13 +86,21 @@ func ListTrimSuffix(dir, suffix string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list unarchived WAL: %w", err)
 	}
-	var out []string
-	for _, e := range entries {
-		if name, ok := strings.CutSuffix(e.Name(), suffix); ok {
-			out = append(out, name)
+	names := make([]string, len(entries))
+	for i, e := range entries {
+		names[i] = e.Name()
+	}
+	return trimSuffix(names, suffix), nil
+}
+
+// trimSuffix returns the names that end with suffix, without the suffix.
+func trimSuffix(names []string, suffix string) (out []string) {
+	for _, name := range names {
+		if trimmed, ok := strings.CutSuffix(name, suffix); ok {
+			out = append(out, trimmed)
 		}
 	}
-	return out, nil
+	return out
 }
 
 // maxUnarchived limits rearchiving to 2 GB of WAL when the lost primary's archive position is unknown.
@@ -91,17 +108,20 @@ const maxUnarchived = 128
 
 // decideUnarchived returns the files in a replica's pg_wal that it must archive after promotion. PostgreSQL marks received WAL as
 // archived, although the primary may be lost before archiving it. marked are the files with that mark, and present all files in pg_wal.
-// last is the newest file known to be archived, or "". Archiving a file twice does no damage, but it delays newer WAL and the next
-// shutdown.
-func decideUnarchived(marked, present []string, last string) []string {
+// Archiving a file twice does no damage, but it delays newer WAL and the next shutdown.
+func decideUnarchived(marked, present []string, progress Progress) []string {
 	exists := make(map[string]bool, len(present)) // there may be tens of thousands, and a promotion waits
 	for _, name := range present {
 		exists[name] = true
 	}
 	// A companion file such as NAME.backup is archived after its WAL segment.
-	last, _, _ = strings.Cut(last, ".")
+	last, _, _ := strings.Cut(progress.Last, ".")
 	archived, err := wal.ParseSegment(last)
 	isKnown := err == nil
+	var firstHistory uint32
+	if isKnown && progress.hasHistoryBefore(archived.Timeline) {
+		firstHistory = archived.Timeline // PostgreSQL archives history files before segments
+	}
 	var segments []wal.Segment
 	var files []string
 	for _, name := range marked {
@@ -111,9 +131,7 @@ func decideUnarchived(marked, present []string, last string) []string {
 		if segment, err := wal.ParseSegment(name); err == nil {
 			segments = append(segments, segment)
 		}
-		// PostgreSQL archives history files before segments, so those of earlier timelines are in the repository, or precede all its
-		// backups. That of the timeline of last is missing there if backups were turned on during that timeline.
-		if timeline, ok := wal.ParseHistoryName(name); ok && (!isKnown || timeline >= archived.Timeline) {
+		if timeline, ok := wal.ParseHistoryName(name); ok && timeline >= firstHistory {
 			files = append(files, name)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"pgha/internal/base/wal"
+	"pgha/internal/pg/patroni"
 	"pgha/tests/kit/must"
 )
 
@@ -25,7 +26,6 @@ func TestDecideUnarchived(t *testing.T) {
 		many = append(many, walName(1, i))
 	}
 	five := []string{walName(1, 3), walName(1, 4), walName(1, 5), walName(2, 5), walName(2, 6)}
-	histories := []string{"00000002.history", "00000003.history", "00000004.history"}
 	for _, tc := range []struct {
 		name            string
 		marked, present []string
@@ -41,11 +41,38 @@ func TestDecideUnarchived(t *testing.T) {
 		{"not known, and too many: the newest", many, many, "", many[72:]},
 		{"known: all of them", many, many, walName(1, 9), many[10:]},
 		{"files that are gone", five, five[:4], walName(1, 5), five[3:4]},
-		{"history files from the timeline of the last on", histories, histories, walName(3, 6), histories[1:]},
-		{"all history files if the last is not known", histories, histories, "", histories},
 		{"no other files", []string{walName(1, 3) + ".00000028.backup", "x"}, []string{walName(1, 3) + ".00000028.backup", "x"}, "", nil},
 	} {
-		if diff := cmp.Diff(tc.want, decideUnarchived(tc.marked, tc.present, tc.last), cmpopts.EquateEmpty()); diff != "" {
+		got := decideUnarchived(tc.marked, tc.present, Progress{Last: tc.last})
+		if diff := cmp.Diff(tc.want, got, cmpopts.EquateEmpty()); diff != "" {
+			t.Errorf("%s (-want +got):\n%s", tc.name, diff)
+		}
+	}
+}
+
+func TestDecideUnarchivedHistory(t *testing.T) {
+	all := []string{"00000002.history", "00000003.history", "00000004.history", "00000005.history"}
+	switches := []patroni.HistoryEntry{
+		{Timeline: 1, Timestamp: "2026-05-04T01:00:00.123456+00:00"},
+		{Timeline: 2, Timestamp: "2026-05-04T05:00:00+02:00"},
+		{Timeline: 3},
+		{Timeline: 4, Timestamp: "2026-05-04T07:00:00.5+00:00"},
+	}
+	for _, tc := range []struct {
+		name      string
+		last      string
+		sinceHour int
+		want      []string
+	}{
+		{"archiving was never interrupted", walName(4, 6), 0, all[2:]},
+		{"the last file is not known", "", 0, all},
+		{"a promotion followed the interruption", walName(3, 6), 2, all[1:]},
+		{"no promotion followed the interruption", walName(5, 6), 8, all},
+		{"the promotion after the interruption has archived nothing", walName(4, 6), 6, all},
+		{"the promotion after the interruption has no time", walName(4, 6), 4, all},
+	} {
+		progress := Progress{Last: tc.last, Since: time.Date(2026, 5, 4, tc.sinceHour, 0, 0, 0, time.UTC), Switches: switches}
+		if diff := cmp.Diff(tc.want, decideUnarchived(all, all, progress)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", tc.name, diff)
 		}
 	}
@@ -64,7 +91,7 @@ func TestRearchive(t *testing.T) {
 		}
 	}
 	for _, want := range [][]string{{walName(1, 4)}, nil} { // the second time there is nothing to do
-		got, err := Rearchive(dir, walName(1, 3))
+		got, err := Rearchive(dir, Progress{Last: walName(1, 3)})
 		if diff := cmp.Diff(want, got); err != nil || diff != "" {
 			t.Errorf("%v (-want +got):\n%s", err, diff)
 		}
@@ -74,7 +101,7 @@ func TestRearchive(t *testing.T) {
 		diff != "" {
 		t.Errorf("%v (-want +got):\n%s", err, diff)
 	}
-	if _, err := Rearchive(filepath.Join(dir, "none"), ""); err == nil {
+	if _, err := Rearchive(filepath.Join(dir, "none"), Progress{}); err == nil {
 		t.Error("no error without a data directory")
 	}
 }
@@ -90,7 +117,7 @@ func TestBacklogBeginsAtPromotion(t *testing.T) {
 		must.Succeed(t, os.Chtimes(filepath.Join(status, name), hourAgo, hourAgo))
 	}
 	promotion := time.Now()
-	_, err := Rearchive(dir, walName(1, 3))
+	_, err := Rearchive(dir, Progress{Last: walName(1, 3)})
 	must.Succeed(t, err)
 	backlog, err := Backlog(dir)
 	must.Succeed(t, err)
@@ -109,7 +136,7 @@ func TestRearchiveSkipsPlaceholders(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := Rearchive(dir, ""); err != nil || !slices.Equal(got, []string{"00000003.history"}) {
+	if got, err := Rearchive(dir, Progress{}); err != nil || !slices.Equal(got, []string{"00000003.history"}) {
 		t.Errorf("archived %q, %v", got, err)
 	}
 }
