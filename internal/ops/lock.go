@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pgha/api"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -19,6 +20,8 @@ import (
 const (
 	// lockTTL is how many seconds the operation lock outlives a crashed daemon.
 	lockTTL = 15
+	// lockExpiryWait is how long an operation waits for the lock of a crashed daemon to expire.
+	lockExpiryWait = (lockTTL + 5) * time.Second
 	// lockTimeout bounds acquiring and releasing the lock.
 	lockTimeout = 5 * time.Second
 	// maxGrantAttempts limits lease requests. A request in flight when etcd loses its leader gets no response.
@@ -38,6 +41,30 @@ type LockInfo struct {
 
 // LockKey returns the etcd key of the cluster lock.
 func LockKey(n *node.Node) string { return operationPrefix + n.State.ClusterID }
+
+// lockAfterInterruption is like acquireLock, but waits while an interrupted operation still has the lock. The record of that operation
+// names the next command, which must not be refused.
+func (e *execution) lockAfterInterruption(ctx context.Context) (unlock func(), err error) {
+	r := e.runner
+	unlock, err = acquireLock(ctx, r.n, e.run.cancel, e.run)
+	if !errors.Is(err, cluster.ErrConflict) || !r.isHolderInterrupted(ctx) {
+		return unlock, err
+	}
+	// The record gets no step, because one would show that the work has begun.
+	e.run.send(api.OperationLine{Step: fmt.Sprintf("waiting up to %d s for the cluster lock of an interrupted operation to expire", lockTTL)})
+	poll.Holds(ctx, 500*time.Millisecond, lockExpiryWait, func() bool { return !r.isHolderInterrupted(ctx) })
+	return acquireLock(ctx, r.n, e.run.cancel, e.run)
+}
+
+// isHolderInterrupted reports whether the cluster lock belongs to an operation that is recorded as interrupted.
+func (r *Runner) isHolderInterrupted(ctx context.Context) bool {
+	holder, err := readLock(ctx, r.n)
+	if err != nil || holder == nil {
+		return false
+	}
+	rec, err := r.findRecord(ctx, holder.ID)
+	return err == nil && rec.State == api.OperationInterrupted
+}
 
 // acquireLock takes the cluster-wide lock and holds it until unlock is called. Losing the lock cancels the operation.
 func acquireLock(ctx context.Context, n *node.Node, onLost context.CancelCauseFunc, run *Run) (unlock func(), err error) {

@@ -10,9 +10,6 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// urgentWait is how long urgent work waits for the lock. That of a lost node expires meanwhile.
-const urgentWait = (lockTTL + 5) * time.Second
-
 // Yielding runs a long step that only copies, reads or waits. Meanwhile an [Urgent] operation may take the cluster lock, which ends ctx.
 func Yielding(ctx context.Context, steps Steps, step func() error) error {
 	run, isRun := steps.(*Run)
@@ -53,7 +50,7 @@ func (r *Run) yield(to string) error {
 // lock acquires the cluster lock. An urgent operation takes it from a holder that yields.
 func (e *execution) lock(ctx context.Context) (unlock func(), err error) {
 	r := e.runner
-	unlock, err = acquireLock(ctx, r.n, e.run.cancel, e.run)
+	unlock, err = e.lockAfterInterruption(ctx)
 	if e.spec.Needs&Urgent == 0 || !errors.Is(err, cluster.ErrConflict) {
 		return unlock, err
 	}
@@ -63,7 +60,7 @@ func (e *execution) lock(ctx context.Context) (unlock func(), err error) {
 		}
 	}
 	e.run.Report("another operation holds the cluster lock: asking it to give way")
-	poll.Holds(ctx, 500*time.Millisecond, urgentWait, func() bool {
+	poll.Holds(ctx, 500*time.Millisecond, lockExpiryWait, func() bool {
 		isKept := false
 		if holder, readErr := readLock(ctx, r.n); readErr == nil && holder != nil && holder.ID != "" {
 			request := stopRequest{ID: holder.ID, Actor: e.run.actor, YieldTo: e.run.kind}

@@ -88,8 +88,10 @@ func (tr *Trial) complete(t *testing.T, record api.Operation) {
 	if record.State == api.OperationInterrupted && record.Continue == "" {
 		t.Fatal("the interrupted operation names no command that continues it")
 	}
-	// The cluster must recover by itself and be unchanged, unless a restore is unfinished or an import has its subscription.
-	if tr.awaitIdle(t).Restoring == nil && tr.Operation.Kind != string(api.OpImport) {
+	// The cluster must recover by itself and be unchanged, unless a restore is unfinished, an import has its subscription, or an
+	// upgrade has left different versions.
+	isPartlyDone := tr.Operation.Kind == string(api.OpImport) || tr.Operation.Kind == string(api.OpUpgrade)
+	if tr.awaitIdle(t).Restoring == nil && !isPartlyDone {
 		tr.AwaitHealthy(t)
 		tr.Model.Check(t, tr.dataNodes()...)
 	}
@@ -99,7 +101,7 @@ func (tr *Trial) complete(t *testing.T, record api.Operation) {
 	}
 	line, _, _ := strings.Cut(record.Continue, " #")
 	line = strings.Replace(line, " FILE", " "+tr.args[len(tr.args)-1], 1)
-	t.Log(tr.shell(t, tr.Owner, line+" --yes 2>&1"))
+	t.Log(tr.shell(t, tr.Owner, line+" --yes"))
 }
 
 func (tr *Trial) call(t *testing.T, optional func(*testing.T, *Trial)) {
