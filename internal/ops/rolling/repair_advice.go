@@ -86,10 +86,7 @@ func decideEarlierTarget(o switchover.Observation, history []patroni.HistoryEntr
 	if since.Before(oldest) {
 		since, event = oldest, "the oldest backup"
 	}
-	i := slices.IndexFunc(history, func(e patroni.HistoryEntry) bool {
-		promoted, err := time.Parse(time.RFC3339, e.Timestamp)
-		return err == nil && promoted.After(since)
-	})
+	i := slices.IndexFunc(history, func(e patroni.HistoryEntry) bool { return e.EndedAfter(since) })
 	wasReplica := i == 0 || i > 0 && history[i-1].NewLeader != "" && history[i-1].NewLeader != primary.Name
 	if !wasReplica || history[i].NewLeader != primary.Name || sharesDamage(primary, o.Members) {
 		return earlierTarget{since.UTC().Truncate(time.Microsecond).Format(time.RFC3339Nano), event}

@@ -119,6 +119,12 @@ type HistoryEntry struct {
 	NewLeader string // empty when not known
 }
 
+// EndedAfter reports whether the timeline is known to have ended after t.
+func (e HistoryEntry) EndedAfter(t time.Time) bool {
+	end, err := time.Parse(time.RFC3339, e.Timestamp)
+	return err == nil && end.After(t)
+}
+
 // FailoverRequest is the content of Patroni's failover key. An empty key may remain after the request is done.
 type FailoverRequest struct {
 	Leader string    `json:"leader"` // source; "" means any leader

@@ -24,8 +24,7 @@ type Progress struct {
 // promotion during archiving queues them all, including those from a time when archiving was off or suspended.
 func (p Progress) hasHistoryBefore(timeline uint32) bool {
 	return slices.ContainsFunc(p.Switches, func(end patroni.HistoryEntry) bool {
-		at, err := time.Parse(time.RFC3339, end.Timestamp)
-		return err == nil && at.After(p.Since) && end.Timeline < int(timeline)
+		return end.EndedAfter(p.Since) && end.Timeline < int(timeline)
 	})
 }
 
