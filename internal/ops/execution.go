@@ -34,6 +34,7 @@ type execution struct {
 func (r *Runner) newRun(kind, user string, cancel context.CancelCauseFunc) *Run {
 	run := NewRun(kind, user+"@"+r.n.Config.Name, r.n.Log, nil)
 	run.out, run.cancel, run.requestSave = run.steps.add, cancel, r.requestSave
+	run.isHolderInterrupted = r.isHolderInterrupted
 	run.change(func(rec *record) {
 		rec.Operation = api.Operation{
 			ID: strings.ToLower(rand.Text()[:idLength]), Kind: kind, Actor: clip(run.actor), Node: r.n.Config.Name,

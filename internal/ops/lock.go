@@ -44,16 +44,15 @@ func LockKey(n *node.Node) string { return operationPrefix + n.State.ClusterID }
 
 // lockAfterInterruption is like acquireLock, but waits while an interrupted operation still has the lock. The record of that operation
 // names the next command, which must not be refused.
-func (e *execution) lockAfterInterruption(ctx context.Context) (unlock func(), err error) {
-	r := e.runner
-	unlock, err = acquireLock(ctx, r.n, e.run.cancel, e.run)
-	if !errors.Is(err, cluster.ErrConflict) || !r.isHolderInterrupted(ctx) {
+func lockAfterInterruption(ctx context.Context, n *node.Node, onLost context.CancelCauseFunc, run *Run) (unlock func(), err error) {
+	unlock, err = acquireLock(ctx, n, onLost, run)
+	if !errors.Is(err, cluster.ErrConflict) || !run.isHolderInterrupted(ctx) {
 		return unlock, err
 	}
 	// The record gets no step, because one would show that the work has begun.
-	e.run.send(api.OperationLine{Step: fmt.Sprintf("waiting up to %d s for the cluster lock of an interrupted operation to expire", lockTTL)})
-	poll.Holds(ctx, 500*time.Millisecond, lockExpiryWait, func() bool { return !r.isHolderInterrupted(ctx) })
-	return acquireLock(ctx, r.n, e.run.cancel, e.run)
+	run.send(api.OperationLine{Step: fmt.Sprintf("waiting up to %d s for the lock of an interrupted operation", lockTTL)})
+	poll.Holds(ctx, 500*time.Millisecond, lockExpiryWait, func() bool { return !run.isHolderInterrupted(ctx) })
+	return acquireLock(ctx, n, onLost, run)
 }
 
 // isHolderInterrupted reports whether the cluster lock belongs to an operation that is recorded as interrupted.

@@ -53,7 +53,7 @@ func (r *Runner) loadLock(ctx context.Context, store *cluster.Reader, w *node.Wo
 func WithLock(ctx context.Context, n *node.Node, run *Run, f func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	unlock, err := acquireLock(ctx, n, cancel, run)
+	unlock, err := lockAfterInterruption(ctx, n, cancel, run)
 	if err != nil {
 		return err
 	}

@@ -13,14 +13,27 @@ import (
 func TestLockOfInterruptedOperation(t *testing.T) {
 	type rig = *adoptionRig
 	newRig := adoptionRigs(t)
+	lockAtStart := func(ctx context.Context, e *execution) error {
+		unlock, err := e.lock(ctx)
+		if err == nil {
+			unlock()
+		}
+		return err
+	}
+	lockLater := func(ctx context.Context, e *execution) error {
+		return WithLock(ctx, e.runner.n, e.run, func(context.Context) error { return nil })
+	}
+	resume := func(r rig) { r.store("a", api.OperationRunning) }
 	for name, c := range map[string]struct {
+		lock      func(context.Context, *execution) error
 		state     api.OperationState
 		meanwhile func(rig) // nil if the command must not wait
 		want      error
 	}{
-		"the holder runs":       {api.OperationRunning, nil, cluster.ErrConflict},
-		"the lock expires":      {api.OperationInterrupted, rig.unlock, nil},
-		"the holder is resumed": {api.OperationInterrupted, func(r rig) { r.store("a", api.OperationRunning) }, cluster.ErrConflict},
+		"the holder runs":             {lockAtStart, api.OperationRunning, nil, cluster.ErrConflict},
+		"the lock expires":            {lockAtStart, api.OperationInterrupted, rig.unlock, nil},
+		"the holder is resumed":       {lockAtStart, api.OperationInterrupted, resume, cluster.ErrConflict},
+		"a later step needs the lock": {lockLater, api.OperationInterrupted, rig.unlock, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
@@ -32,13 +45,7 @@ func TestLockOfInterruptedOperation(t *testing.T) {
 				return len(part.Lines) > 0
 			}
 			result := make(chan error, 1)
-			r.background(func(ctx context.Context) {
-				unlock, err := e.lock(ctx)
-				if err == nil {
-					unlock()
-				}
-				result <- err
-			})
+			r.background(func(ctx context.Context) { result <- c.lock(ctx, &e) })
 			if c.meanwhile != nil {
 				wait.Until(t, "the wait for the lock", hasWaited)
 				c.meanwhile(r)

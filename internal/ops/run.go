@@ -21,6 +21,8 @@ type Run struct {
 	requestSave func()
 	advance     func() // reports progress to the operation's stall limit
 	steps       transcript
+	// isHolderInterrupted is [Runner.isHolderInterrupted].
+	isHolderInterrupted func(context.Context) bool
 
 	mu         sync.Mutex
 	record     record
@@ -35,7 +37,10 @@ type Run struct {
 
 // NewRun returns a Run that reports its steps to log and, through out, to the operator.
 func NewRun(kind, actor string, log *slog.Logger, out func(api.OperationLine)) *Run {
-	return &Run{kind: kind, actor: actor, log: log, out: out, requestSave: func() {}, advance: func() {}}
+	return &Run{
+		kind: kind, actor: actor, log: log, out: out,
+		requestSave: func() {}, advance: func() {}, isHolderInterrupted: func(context.Context) bool { return false },
+	}
 }
 
 // Report sends a step to the operator and the log.

@@ -50,7 +50,7 @@ func (r *Run) yield(to string) error {
 // lock acquires the cluster lock. An urgent operation takes it from a holder that yields.
 func (e *execution) lock(ctx context.Context) (unlock func(), err error) {
 	r := e.runner
-	unlock, err = e.lockAfterInterruption(ctx)
+	unlock, err = lockAfterInterruption(ctx, r.n, e.run.cancel, e.run)
 	if e.spec.Needs&Urgent == 0 || !errors.Is(err, cluster.ErrConflict) {
 		return unlock, err
 	}
