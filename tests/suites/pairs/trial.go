@@ -88,11 +88,11 @@ func (tr *Trial) complete(t *testing.T, record api.Operation) {
 	if record.State == api.OperationInterrupted && record.Continue == "" {
 		t.Fatal("the interrupted operation names no command that continues it")
 	}
-	// The cluster must recover by itself and be unchanged, unless a restore is unfinished, an import has its subscription, or an
-	// upgrade has left different versions.
-	isPartlyDone := tr.Operation.Kind == string(api.OpImport) || tr.Operation.Kind == string(api.OpUpgrade)
-	if tr.awaitIdle(t).Restoring == nil && !isPartlyDone {
-		tr.AwaitHealthy(t)
+	// The cluster must recover by itself and be unchanged, unless a restore is unfinished or an import has its subscription.
+	if tr.awaitIdle(t).Restoring == nil && tr.Operation.Kind != string(api.OpImport) {
+		if tr.Operation.Kind != string(api.OpUpgrade) { // status warns until all nodes have the same version
+			tr.AwaitHealthy(t)
+		}
 		tr.Model.Check(t, tr.dataNodes()...)
 	}
 	if record.Continue == "" {
