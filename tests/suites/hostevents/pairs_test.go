@@ -27,6 +27,7 @@ func TestPairsWithHostEvent(t *testing.T) {
 	event := pairs.Disturbance{Name: "host event", Cause: func(t *testing.T, tr *pairs.Trial) {
 		r.metadata[tr.Primary].announce(tr.Primary, "Platform", 10*time.Minute)
 		tr.AwaitPromotion(t)
+		tr.AwaitGivingWay(t)
 		r.metadata[tr.Primary].respond(http.StatusOK, noEvents)
 	}}
 	s.Try(t, []pairs.Pair{

@@ -82,10 +82,7 @@ func failOverManually(t *testing.T, tr *Trial) {
 	signalReceiver(t, tr, tr.Replica, syscall.SIGCONT)
 	tr.AwaitStatus(t, tr.Replica, "no primary", func(s api.Status) bool { return s.Health == api.NoLeader && s.Leader == "" })
 	tr.MustRun(t, tr.Replica, "failover", "--yes", "--allow-data-loss")
-	if len(tr.followers) > 0 && tr.command.wait(t) == nil {
-		t.Error("the command reported success, although its operation has given way")
-	}
-	tr.followers = nil // a command ends at the interruption, even if pgha resumes the operation
+	tr.AwaitGivingWay(t)
 	tr.AwaitPromotion(t)
 	clustertest.Must(t, tr.PowerOn(t.Context(), tr.Primary))
 }

@@ -83,6 +83,15 @@ func (tr *Trial) disturb(t *testing.T) {
 	tr.call(t, tr.Disturbance.Verify)
 }
 
+// AwaitGivingWay waits for the failure of a command whose operation has given way. The command ends at the interruption, even if pgha
+// resumes the operation.
+func (tr *Trial) AwaitGivingWay(t *testing.T) {
+	if len(tr.followers) > 0 && tr.command.wait(t) == nil {
+		t.Error("the command reported success, although its operation has given way")
+	}
+	tr.followers = nil
+}
+
 // complete does what an operator does after an operation has ended early.
 func (tr *Trial) complete(t *testing.T, record api.Operation) {
 	if record.State == api.OperationInterrupted && record.Continue == "" {
