@@ -195,7 +195,8 @@ func TestCallerAuthorization(t *testing.T) {
 	if lines := out.count("etcd has refused"); st.Refused < 15 || lines != 2 {
 		t.Errorf("%d refusals and %d lines that say so, want at least 15 and 2", st.Refused, lines)
 	}
-	if out.count("advice=") != 2 || out.count("/pgha/settings") != 1 {
+	// The key alone would also match etcd's warning about a slow write.
+	if out.count("advice=") != 2 || out.count(`what="write \"/pgha/settings\""`) != 1 {
 		t.Error("the log does not say what was refused, and what to do")
 	}
 }
