@@ -132,3 +132,13 @@ func TestNodeThatNeverStartsKeepsNewestCopy(t *testing.T) {
 		}
 	}
 }
+
+// Without the site, the advice would contradict a status that lists two data nodes.
+func TestSecondDataNodeBelongsInActiveSite(t *testing.T) {
+	f := healthyFacts()
+	f.Members[1].Site, f.Members[1].Remote = "west", true
+	steps := addMember(f)
+	if len(steps) != 1 || !strings.Contains(steps[0].Text, "second data node to the active site") {
+		t.Errorf("got %+v", steps)
+	}
+}

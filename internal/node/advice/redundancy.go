@@ -158,6 +158,8 @@ func addMember(f Facts) api.NextSteps {
 	switch {
 	case f.member(f.Primary).Site != f.Sites.Active: // the votes follow when the site move has finished
 		return nil
+	case len(dataNodes) == 1 && len(f.membersWhere(isDataNode)) > 1:
+		step.Command, step.Text = AddDataNode, "add a second data node to the active site: "+AddDataNode
 	case len(dataNodes) == 1:
 		step.Command, step.Text = AddDataNode, "add a second data node: "+AddDataNode
 	case len(local) < 3, voters == len(local) && voters%2 == 0:
