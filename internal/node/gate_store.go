@@ -130,7 +130,7 @@ func (s gateStore) parseView(gateKVs, patroniKVs []*mvccpb.KeyValue) (gate.View,
 			v.Timeline = m.Timeline
 		}
 		if m.Name == s.n.Config.Name {
-			v.Lease, v.NoFailover = m.LeaseID, v.NoFailover || m.Tags["nofailover"] == true
+			v.Lease, v.NoFailover = m.LeaseID, v.NoFailover || m.NoFailover()
 		}
 	}
 	return v, nil

@@ -21,7 +21,7 @@ func PublishedSuccession(v patroni.ClusterView, primary string) api.Succession {
 func PublishedMember(v patroni.ClusterView, name string) api.MemberStatus {
 	key, hasKey := v.Member(name)
 	m := api.MemberStatus{Name: name, Role: cluster.RoleData, Reachable: hasKey, State: key.State,
-		Sync: slices.Contains(v.Sync.Standbys, name), NoFailover: key.Tags["nofailover"] == true}
+		Sync: slices.Contains(v.Sync.Standbys, name), NoFailover: key.NoFailover()}
 	if key.Role == patroni.RoleReplica && patroni.IsRunningState(key.State) {
 		m.Postgres = api.Replica
 	}

@@ -104,6 +104,7 @@ type syncObservation struct {
 	listed              []string      // the standbys in the sync key, which may take over
 	standbyNames        string        // the effective synchronous_standby_names
 	waiting             time.Duration // how long commits have waited continuously
+	sinceListed         time.Duration // how long the sync key has been without a standby
 }
 
 // decideSyncRecheck decides whether Patroni must choose the synchronous standbys again because its sync key and PostgreSQL
@@ -123,10 +124,11 @@ func decideSyncRecheck(c syncObservation) (bool, string) {
 	}
 	// In strict mode, commits wait on purpose for a standby that does not exist.
 	isWaitIntended := len(c.listed) > 0 || c.standbyNames == patroni.AbsentStandby
-	if isWaitIntended || c.waiting < unlistedStandbyTimeout {
+	waited := min(c.waiting, c.sinceListed) // on a busy primary, some commit always waits for the listed standby
+	if isWaitIntended || waited < unlistedStandbyTimeout {
 		return false, ""
 	}
-	return true, fmt.Sprintf("commits have waited for %s for a replica that is no longer synchronous", c.waiting.Round(time.Second))
+	return true, fmt.Sprintf("commits have waited for %s for a replica that is no longer synchronous", waited.Round(time.Second))
 }
 
 // standbyTracker derives standby observations from successive probes.

@@ -69,7 +69,8 @@ func TestDecideSyncWake(t *testing.T) {
 }
 
 func TestDecideSyncRecheck(t *testing.T) {
-	ok := syncObservation{holdsLeaseAsPrimary: true, synchronous: true, listed: []string{"n2"}, standbyNames: "n2", waiting: time.Minute}
+	ok := syncObservation{holdsLeaseAsPrimary: true, synchronous: true, listed: []string{"n2"}, standbyNames: "n2",
+		waiting: time.Minute, sinceListed: time.Hour}
 	for _, tc := range []struct {
 		name   string
 		change func(*syncObservation)
@@ -79,6 +80,7 @@ func TestDecideSyncRecheck(t *testing.T) {
 		{"they wait for nobody", func(c *syncObservation) { c.standbyNames, c.waiting = "", 0 }, true},
 		{"they wait for one of two", func(c *syncObservation) { c.listed = []string{"n2", "n3"} }, true},
 		{"nobody is named, and they wait", func(c *syncObservation) { c.listed = nil }, true},
+		{"a busy primary has just dropped its standby", func(c *syncObservation) { c.listed, c.sinceListed = nil, time.Second }, false},
 		{"Patroni may be about to name it", func(c *syncObservation) { c.listed, c.waiting = nil, 3*time.Second }, false},
 		{"nobody is named, and none waits", func(c *syncObservation) { c.listed, c.waiting = nil, 0 }, false},
 		{"not the primary", func(c *syncObservation) { c.standbyNames, c.holdsLeaseAsPrimary = "", false }, false},

@@ -35,7 +35,7 @@ func memberStatus(
 			s.State = k.State
 			s.Timeline = k.Timeline
 			s.LSN = k.XLogLocation
-			s.NoFailover = k.Tags["nofailover"] == true
+			s.NoFailover = k.NoFailover()
 		}
 	}
 	r, ok := reports[m.Name]

@@ -171,7 +171,7 @@ func storeMaintenance(ctx context.Context, n *node.Node, o *ops.Run, req api.Mai
 func checkPatroniTags(w node.World, v patroni.ClusterView, m cluster.Member) (applied, running bool) {
 	k, ok := v.Member(m.Name)
 	want := w.Tags(m)
-	return ok && (k.Tags["nofailover"] == true) == want.NoFailover && (k.Tags["nosync"] == true) == want.NoSync, ok
+	return ok && k.NoFailover() == want.NoFailover && k.NoSync() == want.NoSync, ok
 }
 
 // waitInMaintenance waits until Patroni has applied a node's maintenance tags and no commit waits for the node.
@@ -238,7 +238,7 @@ func waitInService(ctx context.Context, n *node.Node, o *ops.Run, name string) e
 // inServiceText describes a node that has left maintenance, or returns "" until it is in sync.
 func inServiceText(name string, v patroni.ClusterView, primaryReachable bool) string {
 	switch m, _ := v.Member(name); {
-	case v.Leader == "" || v.Leader == name || !v.Synchronous() || len(v.Sync.Standbys) > 0 || m.Tags["nosync"] == true:
+	case v.Leader == "" || v.Leader == name || !v.Synchronous() || len(v.Sync.Standbys) > 0 || m.NoSync():
 		return " and back in service"
 	case !primaryReachable:
 		return ", and the primary " + v.Leader + " does not answer: pgha status"

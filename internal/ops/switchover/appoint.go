@@ -8,8 +8,10 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/pg/patroni"
 )
 
 const (
@@ -40,13 +42,27 @@ func AppointAndExecute(ctx context.Context, n *node.Node, steps ops.Steps, targe
 	}
 	for range maxAppointments {
 		if leader, err := awaitEligible(ctx, n, steps, target); err != nil || leader == target {
-			return r, err
+			return api.HandOverResult{}, err
 		}
-		if r, err = executeAndFollow(ctx, n, steps, target); r.From != "" { // the switchover has started
+		t := &tracker{n: n, steps: steps}
+		if r, err = t.executeAndFollow(ctx, target); t.hasStarted() {
 			break
 		}
 	}
 	return r, err
+}
+
+// checkAppointed returns nil if target, whose member key is key, can take over and will remain the synchronous standby.
+func checkAppointed(o Observation, key patroni.MemberKey, target string) error {
+	if _, refusal := Decide(o, target); refusal != nil {
+		return refusal
+	}
+	// The tag of an earlier move may arrive late. The primary's Patroni then removes target from the sync key in its next loop.
+	if key.NoSync() {
+		const format = "%s cannot take over: its Patroni has not applied the new settings; pgha logs patroni on %s says why"
+		return cluster.Errorf(cluster.CodeConflict, format, target, target)
+	}
+	return nil
 }
 
 // awaitEligible waits until target can take over or is the primary, and returns the primary.
@@ -55,8 +71,9 @@ func awaitEligible(ctx context.Context, n *node.Node, steps ops.Steps, target st
 	defer cancel()
 	wake := NewPatroniWaker(n)
 	err = poll.Report(ctx, steps, 4*pollInterval, "wait until "+target+" is in sync", func(ctx context.Context) (string, bool, error) {
-		o, _, err := observe(ctx, n)
-		_, refusal := Decide(o, target)
+		o, l, err := observe(ctx, n)
+		key, _ := l.View.Member(target)
+		refusal := checkAppointed(o, key, target)
 		if leader = o.Leader; err == nil && (refusal == nil || leader == target) {
 			return "", true, nil
 		}

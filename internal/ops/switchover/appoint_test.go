@@ -1,6 +1,10 @@
 package switchover
 
-import "testing"
+import (
+	"testing"
+
+	"pgha/internal/pg/patroni"
+)
 
 func TestNeedsAppointment(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -22,6 +26,23 @@ func TestNeedsAppointment(t *testing.T) {
 		c.change(&o, target)
 		if got := o.NeedsAppointment("n3"); got != c.want {
 			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}
+
+func TestCheckAppointed(t *testing.T) {
+	for name, c := range map[string]struct {
+		isInSyncKey, hasNoSync, want bool
+	}{
+		"in sync":                          {isInSyncKey: true, want: true},
+		"not in sync yet":                  {},
+		"in sync, and about to be removed": {isInSyncKey: true, hasNoSync: true},
+	} {
+		o := Observation{Leader: "n1", Members: healthyMembers()}
+		o.Members[1].Sync = c.isInSyncKey
+		key := patroni.MemberKey{Name: "n2", Tags: map[string]any{"nosync": c.hasNoSync}}
+		if err := checkAppointed(o, key, "n2"); (err == nil) != c.want {
+			t.Errorf("%s: got %v", name, err)
 		}
 	}
 }

@@ -258,6 +258,7 @@ type tracker struct {
 
 	requestErr     error
 	retries        int
+	isRefused      bool // Patroni has accepted none of the requests
 	oldStopping    bool // the old primary has begun its shutdown
 	oldGateClosed  bool
 	targetOwnsGate bool
@@ -270,11 +271,14 @@ func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string) 
 	if err := n.RequireReady(ctx, node.StepRestart, n.World().View.Leader); err != nil {
 		return api.HandOverResult{}, err
 	}
-	return executeAndFollow(ctx, n, steps, target)
+	t := &tracker{n: n, steps: steps}
+	return t.executeAndFollow(ctx, target)
 }
 
-func executeAndFollow(ctx context.Context, n *node.Node, steps ops.Steps, target string) (api.HandOverResult, error) {
-	t := &tracker{n: n, steps: steps}
+// hasStarted reports whether the switchover may have changed the cluster. Otherwise it can be tried again.
+func (t *tracker) hasStarted() bool { return t.result.From != "" && !t.isRefused }
+
+func (t *tracker) executeAndFollow(ctx context.Context, target string) (api.HandOverResult, error) {
 	err := t.switchOver(ctx, target, false)
 	if err == nil {
 		err = t.waitFollowing(ctx)
@@ -400,6 +404,7 @@ func (t *tracker) advance(l node.Leadership, to string) (done bool, err error) {
 			time.AfterFunc(time.Second, t.sendRequest)
 		default:
 			t.steps.IfAborted("") // nothing has changed
+			t.isRefused = true
 			return false, patroniRefusal(t.requestErr, from, to)
 		}
 	case rec.Owner == from && !t.oldGateClosed:
@@ -529,9 +534,9 @@ func (t *tracker) waitFollowing(ctx context.Context) error {
 		case streamingPolls < 5:
 			// A Patroni cycle that began before streaming started may still remove the replica from the synchronous standbys.
 			streamingPolls++
-		case !t.async && old.Tags["nosync"] != true && len(l.View.Sync.Standbys) == 0: // any one synchronous standby suffices
+		case !t.async && !old.NoSync() && len(l.View.Sync.Standbys) == 0: // any one synchronous standby suffices
 			last = "it streams, and is not in sync yet"
-		case old.Tags["nosync"] != true && !t.isStatusCurrent(ctx):
+		case !old.NoSync() && !t.isStatusCurrent(ctx):
 			last = "the status of " + t.n.Config.Name + " does not show it yet"
 		default:
 			t.steps.Report("%s follows as a replica", t.result.From)

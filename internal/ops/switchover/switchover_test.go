@@ -262,6 +262,9 @@ func TestRefusedRequestIsRetried(t *testing.T) {
 			t.Errorf("refusal %d: %v", i+1, err)
 		}
 	}
+	if h.hasStarted() {
+		t.Error("the refused switchover counts as started, so a site move would not appoint its target again")
+	}
 }
 
 // TestTrackerAdvance covers the outcomes of a switchover from n1 to n2.

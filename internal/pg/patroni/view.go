@@ -74,6 +74,12 @@ type MemberKey struct {
 	ModRevision    int64
 }
 
+// NoSync reports whether the member has the tag that keeps it from being a synchronous standby.
+func (m MemberKey) NoSync() bool { return m.Tags["nosync"] == true }
+
+// NoFailover reports whether the member has the tag that keeps it from being promoted.
+func (m MemberKey) NoFailover() bool { return m.Tags["nofailover"] == true }
+
 // IsRunningState reports whether a state from a MemberKey or NodeStatus means that PostgreSQL is running. Since Patroni 3.1, a
 // replica may be "streaming".
 func IsRunningState(state string) bool { return state == "running" || state == "streaming" }
