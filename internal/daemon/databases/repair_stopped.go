@@ -82,12 +82,8 @@ func (m *Manager) checkStoppedRepair(ctx context.Context) (isServing bool, err e
 	if err != nil {
 		return false, fmt.Errorf("read the write lease: %w", err)
 	}
-	w := m.n.World()
 	_, err = os.Lstat(filepath.Join(m.n.Config.Postgres.DataDir, walHoleMarker))
-	f := stoppedRepairFacts{
-		self: m.n.Config.Name, view: read.View, hasHole: !errors.Is(err, fs.ErrNotExist),
-		isHeld: m.deps.Holds.Reason() != "" || m.deps.Holds.StartsBlocked() || w.RestoreUnfinished() || w.MajorUpgradeUnderway(),
-	}
+	f := stoppedRepairFacts{self: m.n.Config.Name, view: read.View, hasHole: !errors.Is(err, fs.ErrNotExist), isHeld: m.isHeld()}
 	// The record stays open for a moment after a restart, when the server is a standby that may have lost WAL.
 	if f.isServing() && m.isStandby() {
 		record := *f.view.Record

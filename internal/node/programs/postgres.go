@@ -22,6 +22,11 @@ func (m *Manager) StopPostgres(ctx context.Context) error {
 		return nil // no data directory, or no server running
 	}
 	m.n.Log.Warn("PostgreSQL still runs after Patroni has stopped; stopping it", "pid", info.PID)
+	return m.ShutDownPostgres(ctx)
+}
+
+// ShutDownPostgres makes a fast shutdown of the running server. A running Patroni then starts it again.
+func (m *Manager) ShutDownPostgres(ctx context.Context) error {
 	return stall.Run(ctx, stopStallLimit, func(ctx context.Context) error {
 		defer m.watchShutdown(ctx)()
 		const year = "31536000" // pg_ctl has no value for an unlimited wait

@@ -22,14 +22,8 @@ func TestThreeDataNodes(t *testing.T) {
 		clustertest.Must(t, c.AddHosts(clustertest.Within(t, clustertest.Timeout), "n3"))
 		c.MustJoin(t, "n3", c.JoinToken(t, "n1", "token", "create", "--json"))
 	})
-	replica := func(s api.Status, sync bool) string {
-		if i := slices.IndexFunc(s.Members, func(m api.MemberStatus) bool { return m.Postgres == api.Replica && m.Sync == sync }); i >= 0 {
-			return s.Members[i].Name
-		}
-		return ""
-	}
 	c.Step(t, "switchover_to_asynchronous_replica", func(t *testing.T, _ *testbed.Writer) {
-		target := replica(c.AwaitHealthy(t), false)
+		target := replicaIn(c.AwaitHealthy(t), false)
 		c.MustRun(t, "n1", "switchover", "--yes", target)
 		if got := c.AwaitHealthy(t).Leader; got != target {
 			t.Errorf("the primary is %s, want %s", got, target)
@@ -39,19 +33,28 @@ func TestThreeDataNodes(t *testing.T) {
 		lost := c.AwaitHealthy(t).Leader
 		clustertest.Must(t, c.PowerOff(lost))
 		c.AwaitStatus(t, "witness", "a new primary with a synchronous replica", func(s api.Status) bool {
-			return s.Leader != "" && s.Leader != lost && replica(s, true) != ""
+			return s.Leader != "" && s.Leader != lost && replicaIn(s, true) != ""
 		})
 		c.AwaitCommit(t, w)
 		clustertest.Must(t, c.PowerOn(clustertest.Within(t, clustertest.Timeout), lost))
 	})
+	c.Step(t, "source_of_rewind_lost", func(t *testing.T, _ *testbed.Writer) { loseSourceOfRewind(t, c) })
 	c.Scenario(t, "strict_without_synchronous_replica", func(t *testing.T) { loseStrictPrimary(t, c) })
 	c.Step(t, "maintenance_and_rolling_restart", func(t *testing.T, _ *testbed.Writer) {
-		sync := replica(c.AwaitHealthy(t), true)
+		sync := replicaIn(c.AwaitHealthy(t), true)
 		c.MustRun(t, "n1", "maintenance", "enter", "--yes", sync)
 		c.MustRun(t, "n1", "maintenance", "leave", "--yes", sync)
 		c.AwaitHealthy(t)
 		c.MustRun(t, "n1", "restart", "--rolling", "--yes")
 	})
+}
+
+// replicaIn returns a synchronous or an asynchronous replica, or "".
+func replicaIn(s api.Status, sync bool) string {
+	if i := slices.IndexFunc(s.Members, func(m api.MemberStatus) bool { return m.Postgres == api.Replica && m.Sync == sync }); i >= 0 {
+		return s.Members[i].Name
+	}
+	return ""
 }
 
 // loseStrictPrimary cuts the primary off from both replicas, and then its power. Either replica may have confirmed the last commit.
