@@ -56,7 +56,10 @@ func TestRewindAwaitsSlowCheckpoint(t *testing.T) {
 	c.Query(t, "n2", testbed.DirtyPages(megabytes))
 	limit(c, lab.DiskLimits{BytesPerSecond: 500e3}, "n2")
 	clustertest.Must(t, c.PowerOn(t.Context(), "n1"))
-	clustertest.AwaitTrue(t, "a long checkpoint", func() bool { return c.Query(t, "n2", longCheckpoints) != "0" })
+	clustertest.AwaitTrue(t, "a long checkpoint", func() bool {
+		count, err := c.Pgha(t.Context(), "n2", "psql", "-XAtc", longCheckpoints)
+		return err == nil && strings.TrimSpace(count) != "0" // a login can time out in the queue of this disk
+	})
 	limit(c, lab.DiskLimits{}, "n2")
 	c.AwaitStatus(t, "n2", "the damage", func(s api.Status) bool { return strings.Contains(fmt.Sprint(s.Conditions), "pg_xact") })
 	if runShell(t, c, "n1", "od -An -tx1 -N1 -j"+offset+" "+file) == "00" {
