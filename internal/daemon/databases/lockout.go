@@ -227,8 +227,7 @@ func (m *Manager) restartLockedReplica(ctx context.Context, leader string, s *lo
 		return
 	}
 	s.restartedFor = leader
-	m.n.Event(api.EventRestart, m.n.Config.Name, api.ActorPgha, "PostgreSQL restarts to receive the repaired role postgres from %s", leader)
-	if err := m.deps.Programs.StopPostgres(ctx); err != nil {
+	if err := m.restartReplica(ctx, "to receive the repaired role postgres from "+leader); err != nil {
 		m.n.Log.Warn("cannot restart the replica", "err", err)
 	}
 }

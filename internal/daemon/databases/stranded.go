@@ -15,8 +15,7 @@ import (
 
 // strandedFacts is the input of mayBeStranded.
 type strandedFacts struct {
-	isStarting      bool // the server accepts no connection yet
-	isHeld          bool // Patroni would not start it again, or other work controls it
+	isHeld          bool // Patroni would not start the server again, or other work controls it
 	timeline        int  // of the local data
 	primaryTimeline int  // 0 unless another node is the primary
 	stoppedFor      int  // the primary's timeline at the last stop
@@ -24,10 +23,10 @@ type strandedFacts struct {
 
 // mayBeStranded reports whether the primary has changed since the data was written. A second stop for the same primary would not help.
 func mayBeStranded(f strandedFacts) bool {
-	return f.isStarting && !f.isHeld && f.timeline < f.primaryTimeline && f.stoppedFor != f.primaryTimeline
+	return !f.isHeld && f.timeline < f.primaryTimeline && f.stoppedFor != f.primaryTimeline
 }
 
-// strandedReplicaJob stops a replica that waits for WAL from a former primary.
+// strandedReplicaJob restarts a replica that waits for WAL from a former primary.
 func (m *Manager) strandedReplicaJob() schedule.Job {
 	stoppedFor := 0
 	run := func(ctx context.Context) error {
@@ -37,17 +36,17 @@ func (m *Manager) strandedReplicaJob() schedule.Job {
 			return fmt.Errorf("read the timeline of the data: %w", err)
 		}
 		f := strandedFacts{
-			isStarting: m.isStarting(), isHeld: m.n.World().View.Paused || m.isHeld(),
-			timeline: int(history.Newest()), primaryTimeline: m.otherPrimaryTimeline(), stoppedFor: stoppedFor,
+			isHeld: m.n.World().View.Paused || m.isHeld(), stoppedFor: stoppedFor,
+			timeline: int(history.Newest()), primaryTimeline: m.otherPrimaryTimeline(),
 		}
 		if !mayBeStranded(f) {
 			return nil
 		}
 		// With enough WAL of its own the server will accept connections, and a stop would only prolong its recovery.
 		if lack := pgdata.CheckRecoverable(dataDir); lack != nil && m.isStarting() {
-			m.n.Log.Warn("restarting PostgreSQL, because it waits for WAL and the primary has changed", "why", lack)
-			if err := m.deps.Programs.ShutDownPostgres(ctx); err != nil {
-				return fmt.Errorf("stop PostgreSQL: %w", err)
+			m.n.Log.Warn("PostgreSQL lacks WAL, and the primary has changed", "why", lack)
+			if err := m.restartReplica(ctx, "because it waits for data from a former primary"); err != nil {
+				return err
 			}
 			stoppedFor = f.primaryTimeline
 		}

@@ -12,10 +12,9 @@ func TestMayBeStranded(t *testing.T) {
 		"already stopped for this primary":    {func(f *strandedFacts) { f.stoppedFor = 3 }, false},
 		"the source of the rewind still runs": {func(f *strandedFacts) { f.primaryTimeline = 2 }, false},
 		"no other node is the primary":        {func(f *strandedFacts) { f.primaryTimeline = 0 }, false},
-		"the server accepts connections":      {func(f *strandedFacts) { f.isStarting = false }, false},
 		"Patroni would not start it again":    {func(f *strandedFacts) { f.isHeld = true }, false},
 	} {
-		f := strandedFacts{isStarting: true, timeline: 2, primaryTimeline: 3}
+		f := strandedFacts{timeline: 2, primaryTimeline: 3}
 		c.change(&f)
 		if got := mayBeStranded(f); got != c.want {
 			t.Errorf("%s: got %v", name, got)

@@ -25,6 +25,9 @@ func TestForcedMoveAfterRewind(t *testing.T) {
 	release()
 	awaitSettled(t, c, "r1")
 	c.Fixture.Check(t, safety.LostCommits, old)
+	if events := c.MustRun(t, "r1", "events"); !strings.Contains(events, "waits for data from a former primary") {
+		t.Errorf("the events do not explain the restart of %s:\n%s", old, events)
+	}
 }
 
 // loseSourceOfRewind leaves a rewound node waiting for WAL that the third data node has.
