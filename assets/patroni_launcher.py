@@ -976,6 +976,7 @@ PATCHES = (
     Patch('pgha_crash.install', SLOWER,
           uses='Rewind._postgresql Rewind._archive_ready_wals Rewind.cleanup_archive_status Rewind.read_postmaster_opts'),
     Patch('pgha_rewind.recheck_while_behind', uses='Rewind._postgresql'),
+    Patch('pgha_rewind.recheck_after_failed_start', uses='Ha._rewind'),
     Patch('pgha_rewind.deliver_shutdown_checkpoint', 'may need a rewind after a switchover to another site'),
     Patch('pgha_walsender.install'),
     Patch('pgha_rewind.copy_if_slots_are_full', uses='Rewind._postgresql'),

@@ -293,6 +293,23 @@ def recheck_while_behind() -> None:
     rewind.rewind_or_reinitialize_needed_and_possible = needed_after_recheck
 
 
+def recheck_after_failed_start() -> None:
+    """Repeats the check for divergence if PostgreSQL has stopped during its first start after a rewind.
+
+    Patroni skips the check until that start succeeds, which it never does if the primary has changed and lacks the WAL of the rewind.
+    """
+    ha = import_module('patroni.ha').Ha
+    post_recover = ha.post_recover
+
+    def forget_rewind_after_failure(self: Any) -> Any:
+        failure = post_recover(self)
+        if failure and self._rewind.executed and not self._rewind.failed:
+            self._rewind.reset_state()
+        return failure
+
+    ha.post_recover = forget_rewind_after_failure
+
+
 def sends_wal_to(server: Any, host: str) -> bool:
     """Whether a WAL sender serves the host. At a shutdown it exits once the standby has flushed all WAL."""
     errors, postmaster = import_module('psutil').Error, server.is_running()

@@ -30,6 +30,20 @@ func readLatestHistory(dir string, current uint32) (wal.History, error) {
 	}
 }
 
+// HasDiverged reports whether the data has changes that the latest timeline in pg_wal lacks. A standby fetches that history from
+// its primary.
+func HasDiverged(dir string) (bool, error) {
+	points, err := readRecoveryPoints(dir)
+	if err != nil {
+		return false, err
+	}
+	history, err := readLatestHistory(dir, points.timeline())
+	if err != nil {
+		return false, err
+	}
+	return !points.canFollow(history), nil
+}
+
 // readFollowedHistory is [readLatestHistory], unless the data has diverged from it: a running server then stays on its timeline.
 func readFollowedHistory(dir string, points recoveryPoints) (wal.History, error) {
 	history, err := readLatestHistory(dir, points.timeline())

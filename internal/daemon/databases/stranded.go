@@ -16,14 +16,16 @@ import (
 // strandedFacts is the input of mayBeStranded.
 type strandedFacts struct {
 	isHeld          bool // Patroni would not start the server again, or other work controls it
+	hasDiverged     bool // from a timeline whose history the server has fetched
 	timeline        int  // of the local data
 	primaryTimeline int  // 0 unless another node is the primary
 	stoppedFor      int  // the primary's timeline at the last stop
 }
 
-// mayBeStranded reports whether the primary has changed since the data was written. A second stop for the same primary would not help.
+// mayBeStranded reports whether the primary has changed since the data was written. One stop for each primary is usually enough.
+// If Patroni could not reach the primary at that time, it has started the server unchecked, and the server then finds the divergence.
 func mayBeStranded(f strandedFacts) bool {
-	return !f.isHeld && f.timeline < f.primaryTimeline && f.stoppedFor != f.primaryTimeline
+	return !f.isHeld && f.timeline < f.primaryTimeline && (f.stoppedFor != f.primaryTimeline || f.hasDiverged)
 }
 
 // strandedReplicaJob restarts a replica that waits for WAL from a former primary.
@@ -35,8 +37,12 @@ func (m *Manager) strandedReplicaJob() schedule.Job {
 		if err != nil {
 			return fmt.Errorf("read the timeline of the data: %w", err)
 		}
+		hasDiverged, err := pgdata.HasDiverged(dataDir)
+		if err != nil {
+			return fmt.Errorf("compare the data with the latest timeline: %w", err)
+		}
 		f := strandedFacts{
-			isHeld: m.n.World().View.Paused || m.isHeld(), stoppedFor: stoppedFor,
+			isHeld: m.n.World().View.Paused || m.isHeld(), hasDiverged: hasDiverged, stoppedFor: stoppedFor,
 			timeline: int(history.Newest()), primaryTimeline: m.otherPrimaryTimeline(),
 		}
 		if !mayBeStranded(f) {

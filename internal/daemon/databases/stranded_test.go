@@ -10,6 +10,8 @@ func TestMayBeStranded(t *testing.T) {
 		"a failover followed the rewind":      {func(*strandedFacts) {}, true},
 		"another failover followed the stop":  {func(f *strandedFacts) { f.stoppedFor, f.primaryTimeline = 3, 4 }, true},
 		"already stopped for this primary":    {func(f *strandedFacts) { f.stoppedFor = 3 }, false},
+		"diverged after the stop":             {func(f *strandedFacts) { f.stoppedFor, f.hasDiverged = 3, true }, true},
+		"diverged, but paused":                {func(f *strandedFacts) { f.isHeld, f.hasDiverged = true, true }, false},
 		"the source of the rewind still runs": {func(f *strandedFacts) { f.primaryTimeline = 2 }, false},
 		"no other node is the primary":        {func(f *strandedFacts) { f.primaryTimeline = 0 }, false},
 		"Patroni would not start it again":    {func(f *strandedFacts) { f.isHeld = true }, false},

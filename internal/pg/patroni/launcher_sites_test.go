@@ -42,3 +42,15 @@ for name, timeline in [('behind', 2), ('following', 3)]:
     print(name + ':', rewind.trigger_check_diverged_lsn.call_count)
 `, "\nbehind: 2\n", "\nfollowing: 0\n")
 }
+
+func TestLauncherRechecksAfterFailedStart(t *testing.T) {
+	runLauncherScript(t, virtualClock+`
+ha = patroni.ha.Ha = Mock(post_recover=lambda node: node.failure)
+pgha_rewind.recheck_after_failed_start()
+for name, failure, executed, failed in [('stopped', 'failed to start', True, False), ('running', None, True, False),
+                                        ('not rewound', 'failed to start', False, False), ('bad rewind', 'failed to start', True, True)]:
+    node = Mock(failure=failure, _rewind=Mock(executed=executed, failed=failed))
+    assert ha.post_recover(node) == failure
+    print(name + ':', node._rewind.reset_state.call_count)
+`, "\nstopped: 1\n", "\nrunning: 0\n", "\nnot rewound: 0\n", "\nbad rewind: 0\n")
+}

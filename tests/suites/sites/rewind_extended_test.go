@@ -22,12 +22,16 @@ func TestForcedMoveAfterRewind(t *testing.T) {
 	release := holdAfterRewind(t, c, old, clustertest.OtherDataNode(old))
 	moveTo(t, c, "r1", "--allow-data-loss")
 	healLink(t, c)
+	// Patroni cannot reach the new primary yet, so it starts PostgreSQL again without a check.
+	clustertest.AwaitTrue(t, "pgha to restart PostgreSQL on "+old, func() bool {
+		return strings.Contains(c.MustRun(t, "r1", "events"), "waits for data from a former primary")
+	})
+	clustertest.AwaitTrue(t, "Patroni to point "+old+" to r1", func() bool {
+		return strings.Contains(onHost(t, c, old, "cat "+clustertest.DataDir+"/postgresql.conf"), "host="+c.Host("r1").Addr().String())
+	})
 	release()
 	awaitSettled(t, c, "r1")
 	c.Fixture.Check(t, safety.LostCommits, old)
-	if events := c.MustRun(t, "r1", "events"); !strings.Contains(events, "waits for data from a former primary") {
-		t.Errorf("the events do not explain the restart of %s:\n%s", old, events)
-	}
 }
 
 // loseSourceOfRewind leaves a rewound node waiting for WAL that the third data node has.
