@@ -124,6 +124,8 @@ func regainPrimary(f Facts) api.NextSteps {
 	switch {
 	case f.Sites.SealedBy != "":
 		return afterSeal(f)
+	case f.Unconfirmed != "": // no replica takes over while it holds the leader key
+		return wait("wait" + ifItLasts(f.Unconfirmed))
 	case f.Paused:
 		step := run(f.commandNode(), "pgha resume")
 		step.Text = "automatic failover is paused, so no replica is promoted: pgha resume"

@@ -44,6 +44,7 @@ type Facts struct {
 
 	Primary       string // the node that serves, or ""
 	SilentPrimary string // holds the leader key, and does not answer
+	Unconfirmed   string // admits writers, but its Patroni does not report a primary
 	IsNew         bool   // the cluster has never had a database
 	Commits       gate.Commits
 	SyncLeader    string // named in Patroni's sync key

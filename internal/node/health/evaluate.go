@@ -81,6 +81,9 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	if o.leader == "" && o.unreachableLeader == "" {
 		o.promoting = w.View.Leader
 	}
+	if reports[o.promoting].Gate.AdmitsWriters() {
+		o.unconfirmed = o.promoting
+	}
 	s.Gate = gateStatus(reports)
 	if s.Gate != nil {
 		o.lastPrimary, s.Gate.Failovers = s.Gate.Last, n.Failovers(ctx, 5)

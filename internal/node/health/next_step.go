@@ -16,7 +16,7 @@ func (o observation) facts() advice.Facts {
 		Self: o.self, Quorum: o.quorumState(), Members: o.members, Reported: o.reported,
 		LockedOut: o.dates.lockedOut, Obstacles: o.dates.causes,
 		SilentPrimary: o.unreachableLeader, IsNew: o.isNew, Commits: o.lossAnalysis().Commits, SyncLeader: o.syncLeader,
-		FailoverBlocker: failoverBlocker(o), Paused: o.paused,
+		FailoverBlocker: failoverBlocker(o), Paused: o.paused, Unconfirmed: o.unconfirmed,
 		Sites: advice.Sites{At: o.sites.at, Active: o.sites.active, SealedBy: o.sites.sealedBy},
 	}
 	f.Commits.Last = cmp.Or(f.Commits.Last, o.unreachableLeader)

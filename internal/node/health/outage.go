@@ -42,6 +42,9 @@ func describeOutage(o observation, f advice.Facts, v verdict) verdict {
 			text := "not known here, because " + o.unreachableLeader + " may still be serving"
 			v.durability = api.Promise{Mode: v.durability.Mode, Text: text}
 		}
+	case o.unconfirmed != "":
+		v.outage = api.CodeNoPrimary
+		v.text = "pgha cannot confirm that " + o.unconfirmed + " is the primary, although clients may still write to it"
 	case o.leader == "":
 		v.outage, v.text = api.CodeNoPrimary, "there is no primary: clients cannot write"
 	}

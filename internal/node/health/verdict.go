@@ -21,6 +21,7 @@ type observation struct {
 	leader            string
 	unreachableLeader string   // holds the leader key; neither its pgha nor its Patroni responds
 	promoting         string   // holds the leader key and responds, but is not primary yet
+	unconfirmed       string   // holds the leader key and its gate admits writers, but its Patroni does not report a primary
 	lastPrimary       string   // last to serve writes; "" if unknown
 	syncLeader        string   // named in Patroni's sync key
 	strictCopies      []string // see gate.Commits.AnyOf

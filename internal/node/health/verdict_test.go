@@ -68,6 +68,9 @@ func TestAssess(t *testing.T) {
 		{"no primary, and the replica is being promoted", func(o *observation) {
 			o.leader, o.promoting, o.members[0].Reachable, o.members[1].Sync = "", "n2", false, false
 		}, api.NoLeader, false, "no primary", "wait: a replica is promoted automatically", false},
+		{"the primary serves, but refuses pgha's logins", func(o *observation) {
+			o.leader, o.promoting, o.unconfirmed, o.members[0].Postgres = "", "n1", "n1", ""
+		}, api.NoLeader, false, "clients may still write to it", "run on n1: pgha doctor", false},
 		{"the primary was lost in its promotion", func(o *observation) {
 			o.leader, o.unreachableLeader, o.members[1].Reachable, o.members[1].Sync = "", "n2", false, false
 			o.members[0].Postgres = api.Replica
