@@ -24,7 +24,8 @@ func TestArchiveAfterTwoPromotions(t *testing.T) {
 	c.AwaitRestorable(t, "n1")
 	failOver := func(old string) (next string) {
 		clustertest.Must(t, c.PowerOff(old))
-		return c.AwaitStatus(t, "witness", "a failover from "+old, func(s api.Status) bool { return s.Leader != "" && s.Leader != old }).Leader
+		hasNewPrimary := func(s api.Status) bool { return s.Leader != "" && s.Leader != old }
+		return c.AwaitStatus(t, "witness", "a failover from "+old, hasNewPrimary).Leader
 	}
 
 	first := c.AwaitHealthy(t).Leader
