@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"pgha/api"
 	"pgha/tests/kit/clustertest"
@@ -38,7 +39,10 @@ func (r *testRig) findDamageOnSchedule(t *testing.T, primary, replica string) {
 	r.DamagePage(t, replica, "cold_pkey")
 	clustertest.Must(t, os.Truncate(r.RelationFile(t, primary, "cold_pkey"), 2*8192))
 	r.AgeVerification(t)
-	s := r.AwaitCondition(t, "witness", api.CodeDataDamaged, primary)
+	// The daily comparison of the files may report the truncation before the verification has ended.
+	s := r.AwaitStatus(t, "witness", "the verification to find the damage on "+primary, func(s api.Status) bool {
+		return clustertest.HasCondition(s, api.CodeDataDamaged, primary) && time.Since(dataOf(s, replica).Verified) < 24*time.Hour
+	})
 	if skipped := dataOf(s, replica); skipped.Skipped != 1 || skipped.IsDamaged() {
 		t.Errorf("the pages that a backup has just read were read again: %+v", skipped)
 	}
