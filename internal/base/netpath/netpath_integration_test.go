@@ -1,3 +1,5 @@
+//go:build integration
+
 package netpath
 
 import (
@@ -11,6 +13,7 @@ import (
 )
 
 // listen returns a server that never accepts, like a hung one. Its kernel drops the segments above limit bytes.
+// Some kernels let only root attach such a filter to a TCP socket.
 func listen(t *testing.T, limit uint32) *net.TCPListener {
 	t.Helper()
 	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
