@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,7 +17,6 @@ import (
 	"pgha/tests/kit/clustertest"
 	"pgha/tests/kit/safety"
 	"pgha/tests/kit/testbed"
-	"pgha/tests/kit/wait"
 )
 
 // TestRestoreWholeCluster runs point-in-time recovery of the cluster under write load, with a table in a tablespace:
@@ -83,12 +83,7 @@ func TestRestoreWholeCluster(t *testing.T) {
 	restoreArgs := []string{"restore", "--to", "point:release 7", "--yes"}
 	primary = r.AwaitHealthy(t).Leader
 	interrupted := r.Host(primary).Command(timeoutCtx(t, waitTimeout), bin, restoreArgs...)
-	clustertest.Must(t, interrupted.Start())
-	// The outage is short, and AwaitStatus backs off far enough to miss it.
-	wait.Until(t, "the outage of the restore", func() bool {
-		s, err := r.Status(t.Context(), primary)
-		return err == nil && s.Restoring != nil && !s.Restoring.Serves
-	})
+	startUntilStep(t, interrupted, "the outage begins") // polling the status can miss so short an outage
 	stoppedAt := time.Now()
 	clustertest.Must(t, r.PowerOff(primary))
 	clustertest.Must(t, r.Kill(clustertest.OtherDataNode(primary)))
@@ -163,6 +158,21 @@ func (r *testRig) checkRestoreToLatest(t *testing.T, w *testbed.Writer, since ti
 	r.MustRun(t, "n1", "restore", "--to", "latest", "--yes")
 	r.AwaitCommit(t, w)
 	r.checkCommitsPresent(t, w, timeRange{since, time.Now()})
+}
+
+// startUntilStep starts a command, and returns when it has reported a step.
+func startUntilStep(t *testing.T, cmd *exec.Cmd, step string) {
+	t.Helper()
+	out, err := cmd.StderrPipe()
+	clustertest.Must(t, err)
+	clustertest.Must(t, cmd.Start())
+	for scanner := bufio.NewScanner(out); scanner.Scan(); {
+		t.Log(scanner.Text())
+		if strings.Contains(scanner.Text(), step) {
+			return
+		}
+	}
+	t.Fatalf("the command has ended without the step %q: %v", step, cmd.Wait())
 }
 
 // checkHostLossDuringRestore permanently loses the primary's host while its data is being overwritten. The replica still has the
