@@ -183,19 +183,10 @@ func (r *testRig) checkHostLossDuringRestore(t *testing.T) {
 	survivor := clustertest.OtherDataNode(lost)
 	r.MustRun(t, survivor, "psql", "-d", testbed.AppDatabase, "-Xqc", "CREATE TABLE kept AS SELECT 1 AS id")
 	restore := r.Host(survivor).Command(timeoutCtx(t, waitTimeout), bin, "restore", "--to", "latest", "--yes", "--discard")
-	out, err := restore.StderrPipe()
-	clustertest.Must(t, err)
-	clustertest.Must(t, restore.Start())
-	scanner, overwriting := bufio.NewScanner(out), false
-	for scanner.Scan() {
-		t.Log(scanner.Text())
-		if !overwriting && strings.Contains(scanner.Text(), "overwriting the current data with the state of") {
-			overwriting = true
-			clustertest.Must(t, r.PowerOff(lost))
-		}
-	}
-	if err := restore.Wait(); err == nil || !overwriting {
-		t.Fatalf("the restore has ended without %s: %v", lost, err)
+	startUntilStep(t, restore, "overwriting the current data with the state of")
+	clustertest.Must(t, r.PowerOff(lost))
+	if err := restore.Wait(); err == nil {
+		t.Fatalf("the restore has succeeded without %s", lost)
 	}
 	remove := "pgha member remove " + lost + " --allow-even"
 	r.AwaitStatus(t, survivor, "what to do", func(s api.Status) bool {
