@@ -92,7 +92,7 @@ func (h *crashHistory) add(c crash) string {
 }
 
 func (h *crashHistory) remedy() string {
-	return "find the statement after \"Failed process was running\": pgha logs postgres --since 1h --node " + h.node
+	return "find the cause, such as a statement after \"Failed process was running\": pgha logs postgres --since 1h --node " + h.node
 }
 
 // findings counts only the crashes under the running postmaster, so the restart that installs a fix also ends the finding.
