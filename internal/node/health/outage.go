@@ -45,6 +45,7 @@ func describeOutage(o observation, f advice.Facts, v verdict) verdict {
 	case o.unconfirmed != "":
 		v.outage = api.CodeNoPrimary
 		v.text = "pgha cannot confirm that " + o.unconfirmed + " is the primary, although clients may still write to it"
+		v.durability = api.Promise{Mode: v.durability.Mode, Text: "not known, because pgha cannot confirm the state of " + o.unconfirmed}
 	case o.leader == "":
 		v.outage, v.text = api.CodeNoPrimary, "there is no primary: clients cannot write"
 	}
@@ -92,7 +93,8 @@ func explainOutage(o observation, v verdict) verdict {
 		if o.paused && len(causes) == 0 {
 			related = append(related, v.conditions.With(api.CodePostgresStopped)...)
 		}
-		if reason := failoverBlocker(o); reason != "" && len(causes) == 0 && v.next[0].Action != api.StepWait {
+		needsFailover := o.unconfirmed == "" && v.next[0].Action != api.StepWait
+		if reason := failoverBlocker(o); reason != "" && len(causes) == 0 && needsFailover {
 			v.text += "; no replica can take over: " + reason
 		}
 	case api.CodeStateUnknown:

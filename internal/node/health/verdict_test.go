@@ -250,6 +250,9 @@ func TestDurabilityUnderFailures(t *testing.T) {
 			true, "no replica streams"},
 		{"async, the primary is away", []func(*observation){func(o *observation) { o.async = true }, lose(0)}, true,
 			"only on the last primary's disk"},
+		{"the primary serves, but refuses pgha's logins", []func(*observation){func(o *observation) {
+			o.leader, o.promoting, o.unconfirmed, o.members[0].Postgres = "", "n1", "n1", ""
+		}}, false, "not known, because pgha cannot confirm the state of n1"},
 		{"unknown", []func(*observation){func(o *observation) { o.hasView = false }}, false, "not known"},
 	} {
 		o := healthyObservation()

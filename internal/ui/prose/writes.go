@@ -64,6 +64,9 @@ func findSilentSyncReplica(s api.Status) string {
 
 // answerOutage allows for a node that is cut off, to which a working cluster looks like a lost one.
 func answerOutage(s api.Status) WriteAnswer {
+	if s.Conditions.Has(api.CodeNoPrimary) && s.Gate != nil && s.Gate.Open {
+		return writesUnknown("") // a PostgreSQL that refuses only pgha's logins still serves its clients
+	}
 	voters, silent := 0, 0
 	for _, m := range s.Members {
 		if !m.Voter() {

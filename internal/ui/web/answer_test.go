@@ -29,6 +29,14 @@ func isolate(node string) func(*api.Status) {
 	}
 }
 
+// loseLeader returns a change after which no node is known to be the primary.
+func loseLeader(isGateOpen bool) func(*api.Status) {
+	return func(s *api.Status) {
+		raise(api.CodeNoPrimary.New("", ""))(s)
+		s.Health, s.Leader, s.Gate.Open = api.NoLeader, "", isGateOpen
+	}
+}
+
 func TestAnswerWrites(t *testing.T) {
 	const yes, maybe, no = "Clients can write", "Writes may fail", "Clients cannot write"
 	blocker := func(code api.Code) api.Condition {
@@ -42,7 +50,8 @@ func TestAnswerWrites(t *testing.T) {
 		"warning":              {raise(api.CodeNoWitness.New("", "")), yes, "degraded"},
 		"critical":             {raise(api.CodeNoWitness.New("", ""), api.LostSlot("n1", "cdc")), yes, "critical"},
 		"fault of the replica": {raise(api.CodeDiskFailed.New("", "").On("n2")), yes, "critical"},
-		"no primary":           {func(s *api.Status) { s.Health, s.Leader = api.NoLeader, "" }, no, "no-leader"},
+		"no primary":           {loseLeader(false), no, "no-leader"},
+		"unconfirmed primary":  {loseLeader(true), prose.UnknownHeadline, "critical"},
 		"restore":              {func(s *api.Status) { s.Health = api.NoLeader }, no, "no-leader"},
 		"fenced":               {func(s *api.Status) { s.Gate.Open = false }, no, "no-leader"},
 		"strict":               {raise(api.CodeStrictWritesWait.New("", "")), no, "no-leader"},
