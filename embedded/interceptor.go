@@ -17,6 +17,7 @@ import (
 type interceptor struct {
 	ctx     context.Context // canceled when the member stops
 	es      *etcdserver.EtcdServer
+	guard   *requestGuard
 	caller  Caller
 	prefix  string // Patroni's key prefix
 	refused *denialLog
@@ -26,8 +27,6 @@ type interceptor struct {
 func (i *interceptor) options() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.UnaryInterceptor(i.unary), grpc.StreamInterceptor(i.stream)}
 }
-
-var errStopping = status.Error(codes.Unavailable, ErrStopped.Error())
 
 // authorize returns PermissionDenied if the caller may not make req.
 func (i *interceptor) authorize(req any) error {
@@ -54,7 +53,7 @@ func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServer
 	if err := i.authorize(req); err != nil {
 		return nil, err
 	}
-	resp, err := retryWrite(ctx, i.es, func(ctx context.Context) (any, error) { return i.dispatch(ctx, req, info, handler) })
+	resp, err := guardedWrite(ctx, i.guard, func(ctx context.Context) (any, error) { return i.dispatch(ctx, req, info, handler) })
 	return resp, toRetryable(err)
 }
 

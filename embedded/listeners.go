@@ -102,9 +102,10 @@ func (l *listeners) serve(es *etcdserver.EtcdServer) error {
 	}
 	version := http.NewServeMux()
 	etcdhttp.HandleVersion(version, es)
+	guard := newRequestGuard(es)
 	for _, c := range []Caller{CallerNode, CallerPatroni} {
 		d, err := newCallerHandler(l.ctx, es,
-			&interceptor{ctx: l.ctx, es: es, caller: c, prefix: l.cfg.PatroniPrefix, refused: l.refused}, version)
+			&interceptor{ctx: l.ctx, es: es, guard: guard, caller: c, prefix: l.cfg.PatroniPrefix, refused: l.refused}, version)
 		if err != nil {
 			return err
 		}

@@ -38,21 +38,32 @@ func isDropped(err error) bool {
 	return text == raft.ErrProposalDropped.Error() || text == rpctypes.ErrorDesc(rpctypes.ErrGRPCLeaderChanged)
 }
 
-// serverNotifier is the part of etcdserver.EtcdServer that retries need.
-type serverNotifier interface {
+// guardedRead makes a read while the member runs, and retries it if raft drops it.
+func guardedRead[T any](ctx context.Context, g *requestGuard, request func(context.Context) (T, error)) (T, error) {
+	return guarded(ctx, g, func(ctx context.Context) (T, error) {
+		return retryDropped(ctx, func() (T, error) { return request(ctx) })
+	})
+}
+
+// guardedWrite makes a write while the member runs, with the retries of retryWrite.
+func guardedWrite[T any](ctx context.Context, g *requestGuard, request func(context.Context) (T, error)) (T, error) {
+	return guarded(ctx, g, func(ctx context.Context) (T, error) { return retryWrite(ctx, g.es, request) })
+}
+
+// leaderNotifier is the part of etcdserver.EtcdServer that retries need.
+type leaderNotifier interface {
 	LeaderChangedNotify() <-chan struct{} // closed on the next leader change
-	StoppingNotify() <-chan struct{}
 }
 
 // retryWrite retries a write that raft drops, and abandons a write that is lost in a leader change.
-func retryWrite[T any](ctx context.Context, es serverNotifier, request func(context.Context) (T, error)) (T, error) {
-	return retryDropped(ctx, es, func() (T, error) { return callWithLossTimeout(ctx, es.LeaderChangedNotify(), request) })
+func retryWrite[T any](ctx context.Context, es leaderNotifier, request func(context.Context) (T, error)) (T, error) {
+	return retryDropped(ctx, func() (T, error) { return callWithLossTimeout(ctx, es.LeaderChangedNotify(), request) })
 }
 
 // retryDropped retries a dropped request up to maxDroppedRetries times.
-func retryDropped[T any](ctx context.Context, es serverNotifier, request func() (T, error)) (T, error) {
+func retryDropped[T any](ctx context.Context, request func() (T, error)) (T, error) {
 	for attempt := 0; ; attempt++ {
-		resp, err := recoverIfStopping(es, request)
+		resp, err := request()
 		if !isDropped(err) || attempt == maxDroppedRetries {
 			return resp, err
 		}
@@ -60,24 +71,6 @@ func retryDropped[T any](ctx context.Context, es serverNotifier, request func() 
 			return resp, err
 		}
 	}
-}
-
-// recoverIfStopping calls request and turns a panic during shutdown into errStopping. etcd closes its database when it stops,
-// which makes late requests panic.
-func recoverIfStopping[T any](es serverNotifier, request func() (T, error)) (resp T, err error) {
-	defer func() {
-		r := recover()
-		if r == nil {
-			return
-		}
-		select {
-		case <-es.StoppingNotify():
-			err = errStopping
-		default:
-			panic(r)
-		}
-	}()
-	return request()
 }
 
 // callWithLossTimeout calls request once, and returns errRequestLost if it stays unanswered after a leader change.
@@ -111,59 +104,61 @@ func cancelAfterLeaderChange(ctx context.Context, cancel context.CancelCauseFunc
 
 // newClient returns an in-process client that tolerates leadership transfers.
 func newClient(es *etcdserver.EtcdServer) *clientv3.Client {
-	c := v3client.New(es)
-	c.KV = clientv3.NewKVFromKVClient(retryKV{adapter.KvServerToKvClient(v3rpc.NewQuotaKVServer(es)), es}, c)
-	c.Lease = clientv3.NewLeaseFromLeaseClient(retryLease{adapter.LeaseServerToLeaseClient(v3rpc.NewQuotaLeaseServer(es)), es},
+	c, guard := v3client.New(es), newRequestGuard(es)
+	c.KV = clientv3.NewKVFromKVClient(retryKV{adapter.KvServerToKvClient(v3rpc.NewQuotaKVServer(es)), guard}, c)
+	c.Lease = clientv3.NewLeaseFromLeaseClient(retryLease{adapter.LeaseServerToLeaseClient(v3rpc.NewQuotaLeaseServer(es)), guard},
 		c, time.Second)
 	return c
 }
 
 type retryKV struct {
 	pb.KVClient
-	es *etcdserver.EtcdServer
+	guard *requestGuard
 }
 
 // Range implements pb.KVClient.
 func (k retryKV) Range(ctx context.Context, r *pb.RangeRequest, o ...grpc.CallOption) (*pb.RangeResponse, error) {
-	return retryDropped(ctx, k.es, func() (*pb.RangeResponse, error) { return k.KVClient.Range(ctx, r, o...) })
+	return guardedRead(ctx, k.guard, func(ctx context.Context) (*pb.RangeResponse, error) {
+		return k.KVClient.Range(ctx, r, o...)
+	})
 }
 
 // Put implements pb.KVClient.
 func (k retryKV) Put(ctx context.Context, r *pb.PutRequest, o ...grpc.CallOption) (*pb.PutResponse, error) {
-	return retryWrite(ctx, k.es, func(ctx context.Context) (*pb.PutResponse, error) {
+	return guardedWrite(ctx, k.guard, func(ctx context.Context) (*pb.PutResponse, error) {
 		return k.KVClient.Put(ctx, r, o...)
 	})
 }
 
 // DeleteRange implements pb.KVClient.
 func (k retryKV) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest, o ...grpc.CallOption) (*pb.DeleteRangeResponse, error) {
-	return retryWrite(ctx, k.es, func(ctx context.Context) (*pb.DeleteRangeResponse, error) {
+	return guardedWrite(ctx, k.guard, func(ctx context.Context) (*pb.DeleteRangeResponse, error) {
 		return k.KVClient.DeleteRange(ctx, r, o...)
 	})
 }
 
 // Txn implements pb.KVClient.
 func (k retryKV) Txn(ctx context.Context, r *pb.TxnRequest, o ...grpc.CallOption) (*pb.TxnResponse, error) {
-	return retryWrite(ctx, k.es, func(ctx context.Context) (*pb.TxnResponse, error) {
+	return guardedWrite(ctx, k.guard, func(ctx context.Context) (*pb.TxnResponse, error) {
 		return k.KVClient.Txn(ctx, r, o...)
 	})
 }
 
 type retryLease struct {
 	pb.LeaseClient
-	es *etcdserver.EtcdServer
+	guard *requestGuard
 }
 
 // LeaseGrant implements pb.LeaseClient.
 func (l retryLease) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest, o ...grpc.CallOption) (*pb.LeaseGrantResponse, error) {
-	return retryWrite(ctx, l.es, func(ctx context.Context) (*pb.LeaseGrantResponse, error) {
+	return guardedWrite(ctx, l.guard, func(ctx context.Context) (*pb.LeaseGrantResponse, error) {
 		return l.LeaseClient.LeaseGrant(ctx, r, o...)
 	})
 }
 
 // LeaseRevoke implements pb.LeaseClient.
 func (l retryLease) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest, o ...grpc.CallOption) (*pb.LeaseRevokeResponse, error) {
-	return retryWrite(ctx, l.es, func(ctx context.Context) (*pb.LeaseRevokeResponse, error) {
+	return guardedWrite(ctx, l.guard, func(ctx context.Context) (*pb.LeaseRevokeResponse, error) {
 		return l.LeaseClient.LeaseRevoke(ctx, r, o...)
 	})
 }

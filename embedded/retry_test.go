@@ -11,8 +11,8 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// fakeServer simulates one leader change and a shutdown.
-type fakeServer struct{ leaderChanged, stopping chan struct{} }
+// fakeServer simulates one leader change.
+type fakeServer struct{ leaderChanged chan struct{} }
 
 func (f fakeServer) LeaderChangedNotify() <-chan struct{} {
 	select {
@@ -21,23 +21,6 @@ func (f fakeServer) LeaderChangedNotify() <-chan struct{} {
 	default:
 		return f.leaderChanged
 	}
-}
-
-func (f fakeServer) StoppingNotify() <-chan struct{} { return f.stopping }
-
-func TestPanicIsRecoveredOnlyWhileStopping(t *testing.T) {
-	request := func(context.Context) (int, error) { panic("no database") }
-	stopping := make(chan struct{})
-	close(stopping)
-	if _, err := retryWrite(t.Context(), fakeServer{stopping: stopping}, request); !errors.Is(err, errStopping) {
-		t.Errorf("got %v", err)
-	}
-	defer func() {
-		if recover() == nil {
-			t.Error("a fault of a member that runs is hidden")
-		}
-	}()
-	_, _ = retryWrite(t.Context(), fakeServer{}, request)
 }
 
 func TestReadIsRetriedOnlyOnLeaderChange(t *testing.T) {
@@ -56,13 +39,13 @@ func TestReadIsRetriedOnlyOnLeaderChange(t *testing.T) {
 			tc.results = tc.results[1:]
 			return 0, err
 		}
-		if _, err := retryDropped(t.Context(), fakeServer{}, read); !errors.Is(err, tc.want) || len(tc.results) != tc.left {
+		if _, err := retryDropped(t.Context(), read); !errors.Is(err, tc.want) || len(tc.results) != tc.left {
 			t.Errorf("%v, with %d answers left; want %v and %d", err, len(tc.results), tc.want, tc.left)
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := retryDropped(ctx, fakeServer{}, func() (int, error) { return 0, rpctypes.ErrGRPCLeaderChanged }); !errors.Is(err,
+	if _, err := retryDropped(ctx, func() (int, error) { return 0, rpctypes.ErrGRPCLeaderChanged }); !errors.Is(err,
 		rpctypes.ErrGRPCLeaderChanged) {
 		t.Errorf("it goes on after its end: %v", err)
 	}
