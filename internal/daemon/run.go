@@ -3,8 +3,6 @@ package daemon
 import (
 	"context"
 	"errors"
-	"fmt"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -87,15 +85,9 @@ func (d *Daemon) Run(ctx context.Context) error {
 		}
 		return nil
 	})
-	for name, run := range d.loops() {
-		group.Go(func() error {
-			if err := run(runCtx); err != nil {
-				return fmt.Errorf("%s: %w", name, err)
-			}
-			return nil
-		})
-	}
+	runningLoops := startLoops(runCtx, group, d.loops())
 	err = waitForComponents(ctx, runCtx, group)
+	d.logAbandoned(runningLoops())
 	if next := (*upgrade.Reexec)(nil); errors.As(context.Cause(ctx), &next) {
 		return d.stopForReexec(next)
 	}
@@ -103,30 +95,6 @@ func (d *Daemon) Run(ctx context.Context) error {
 		err = nil // asked to stop
 	}
 	return errors.Join(err, d.stop(ctx.Err() != nil, reason))
-}
-
-// componentStopTimeout is how long the other components get to exit after one fails.
-const componentStopTimeout = 10 * time.Second
-
-// waitForComponents waits until all components have returned. A failure, such as a fatal etcd error, can block others forever;
-// they are abandoned after a timeout.
-func waitForComponents(ctx, runCtx context.Context, group *errgroup.Group) error {
-	done := make(chan error, 1)
-	go func() { done <- group.Wait() }()
-	select {
-	case err := <-done:
-		return err
-	case <-runCtx.Done():
-	}
-	if ctx.Err() != nil { // a requested stop: each component has its own timeouts
-		return <-done
-	}
-	select {
-	case err := <-done:
-		return err
-	case <-time.After(componentStopTimeout):
-		return fmt.Errorf("%w (and other components did not stop)", context.Cause(runCtx))
-	}
 }
 
 // loadSavedState reads the state that an earlier daemon left on disk.

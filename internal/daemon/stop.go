@@ -14,7 +14,8 @@ import (
 	"pgha/systemd"
 )
 
-// Stall limits of the phases of a stop. The unit's TimeoutStopSec covers their sum, and stopExtension renews it with each progress.
+// Stall limits of the phases of a stop. The unit's TimeoutStopSec covers their sum and requestedStopTimeout, and stopExtension renews
+// it with each progress.
 const (
 	// stopCheckpointLimit applies to the checkpoint that runs while clients can still write.
 	stopCheckpointLimit = time.Minute
