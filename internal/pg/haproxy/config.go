@@ -122,6 +122,7 @@ type Config struct {
 type timers struct {
 	Connect, Check string
 	// A new session retries an unresponsive primary after Attempt, at most Attempts times. The total is longer than a failover.
+	// An attempt must end well before Linux repeats its SYN after 1 s: by then the old primary may accept it as a replica.
 	Attempt  time.Duration
 	Attempts int
 	// Inter is the check interval, and LostInter the interval for a server that may not be the primary. Both grow with more than
@@ -154,7 +155,7 @@ func (c Config) profileTimers() timers {
 	case ProfileSteady:
 		return timers{"1s", "4s", 250 * time.Millisecond, 60, scaled(2 * time.Second), scaled(4 * time.Second), "1s", 3, 10 * time.Second}
 	case ProfileWide:
-		return timers{"2s", "8s", time.Second, 30, scaled(3 * time.Second), scaled(6 * time.Second), "1s", 3, 20 * time.Second}
+		return timers{"2s", "8s", 600 * time.Millisecond, 50, scaled(3 * time.Second), scaled(6 * time.Second), "1s", 3, 20 * time.Second}
 	default:
 		return timers{"500ms", "2s", 100 * time.Millisecond, 100, scaled(2 * time.Second), scaled(2 * time.Second), "500ms", 2,
 			5 * time.Second}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -115,7 +116,7 @@ func TestRenderWithSites(t *testing.T) {
 		{false, BackendReadOnly, "server db-2", false},
 		{false, "be_lb_peers", "server db-2", false},
 		{false, BackendReadWrite, "timeout connect 100ms", true},
-		{true, BackendReadWrite, "timeout connect 1000ms", true},
+		{true, BackendReadWrite, "timeout connect 600ms", true},
 	} {
 		c.DistantPrimary = tc.distant
 		text, err := Render(c)
@@ -123,6 +124,18 @@ func TestRenderWithSites(t *testing.T) {
 		_, section, _ := strings.Cut(string(text), "\nbackend "+tc.backend+"\n")
 		if section, _, _ = strings.Cut(section, "\n\n"); strings.Contains(section, tc.text) != tc.want {
 			t.Errorf("%+v:\n%s", tc, section)
+		}
+	}
+}
+
+// A repeated SYN could reach the old primary after it has become a replica.
+func TestAttemptEndsBeforeSYNIsRepeated(t *testing.T) {
+	const synTimeout, lateTimer = time.Second, 400 * time.Millisecond
+	for _, profile := range []string{ProfileFast, ProfileInstant, ProfileSteady, ProfileWide} {
+		for _, distant := range []bool{false, true} {
+			if d := (Config{Profile: profile, DistantPrimary: distant}).AttemptTimeout(); d+lateTimer > synTimeout {
+				t.Errorf("an attempt takes %s in the profile %s (distant primary: %t)", d, profile, distant)
+			}
 		}
 	}
 }
