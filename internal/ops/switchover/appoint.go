@@ -26,9 +26,20 @@ const (
 // one such standby, and would never change it by itself.
 func (o Observation) NeedsAppointment(target string) bool {
 	m, known := o.Member(target)
-	if !known || o.Async || m.Sync || !slices.ContainsFunc(o.Members, func(m Member) bool { return m.Sync }) {
-		return false
-	}
+	return known && !o.Async && !m.Sync && o.hasSyncStandby() && o.couldBeInSync(target)
+}
+
+// awaitsSyncStandby reports whether Patroni is about to choose a synchronous standby, as it is just after another switchover.
+func (o Observation) awaitsSyncStandby(target string) bool {
+	return !o.Async && !o.hasSyncStandby() && o.couldBeInSync(target)
+}
+
+func (o Observation) hasSyncStandby() bool {
+	return slices.ContainsFunc(o.Members, func(m Member) bool { return m.Sync })
+}
+
+// couldBeInSync reports whether target, or any replica if target is "", could take over once it is the synchronous standby.
+func (o Observation) couldBeInSync(target string) bool {
 	o.Async, o.MaxLag = true, MaxAppointLag
 	_, err := Decide(o, target)
 	return err == nil

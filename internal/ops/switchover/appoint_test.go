@@ -30,6 +30,29 @@ func TestNeedsAppointment(t *testing.T) {
 	}
 }
 
+func TestAwaitsSyncStandby(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(o *Observation, replica *Member)
+		want   bool
+	}{
+		"streaming, and no replica is in sync": {func(*Observation, *Member) {}, true},
+		"in sync already":                      {func(_ *Observation, m *Member) { m.Sync = true }, false},
+		"asynchronous mode":                    {func(o *Observation, _ *Member) { o.Async = true }, false},
+		"paused":                               {func(o *Observation, _ *Member) { o.Paused = true }, false},
+		"not streaming":                        {func(_ *Observation, m *Member) { m.Streaming = false }, false},
+		"lagging":                              {func(_ *Observation, m *Member) { m.LagBytes = MaxAppointLag + 1 }, false},
+	} {
+		o := Observation{Leader: "n1", Members: healthyMembers()}
+		o.Members[1].Sync = false
+		c.change(&o, &o.Members[1])
+		for _, target := range []string{"", "n2"} {
+			if got := o.awaitsSyncStandby(target); got != c.want {
+				t.Errorf("%s, target %q: got %t", name, target, got)
+			}
+		}
+	}
+}
+
 func TestCheckAppointed(t *testing.T) {
 	for name, c := range map[string]struct {
 		isInSyncKey, hasNoSync, want bool

@@ -222,12 +222,14 @@ func observeUntil(ctx context.Context, n *node.Node, accept func(Observation) bo
 	}
 }
 
-// observeFor is [Observe] for a switchover to target. It waits for a busy member only while [Decide] refuses.
+// observeFor is [Observe] for a switchover to target. It waits only while [Decide] refuses: for a busy member and, unless the
+// switchover is urgent, for a synchronous standby.
 func observeFor(ctx context.Context, n *node.Node, target string, urgent bool) (Observation, node.Leadership, error) {
 	o, l, err := observeUntil(ctx, n, func(o Observation) bool {
 		o.Urgent = urgent
 		_, refusal := Decide(o, target)
-		return refusal == nil || !o.hasBusyMember()
+		mayPassSoon := o.hasBusyMember() || !urgent && o.awaitsSyncStandby(target)
+		return refusal == nil || !mayPassSoon
 	})
 	o.Urgent = urgent
 	return o, l, err

@@ -35,7 +35,7 @@ func switchover(ctx context.Context, n *node.Node, o *ops.Run, req api.Switchove
 		}
 	}
 	if req.Target != "" && len(n.DataNodes()) > 2 {
-		if seen, _, err := Observe(ctx, n); err == nil && seen.NeedsAppointment(req.Target) {
+		if seen, _, err := observeFor(ctx, n, req.Target, false); err == nil && seen.NeedsAppointment(req.Target) {
 			if err := n.RequireReady(ctx, node.StepRestart, seen.Leader); err != nil {
 				return nil, err
 			}

@@ -29,6 +29,14 @@ func TestThreeDataNodes(t *testing.T) {
 			t.Errorf("the primary is %s, want %s", got, target)
 		}
 	})
+	c.Step(t, "switchover_right_after_another", func(t *testing.T, _ *testbed.Writer) {
+		before := c.AwaitHealthy(t)
+		c.MustRun(t, "n1", "switchover", "--yes", replicaIn(before, false)) // leaves no replica in sync for a moment
+		c.MustRun(t, "n1", "switchover", "--yes", before.Leader)
+		if got := c.AwaitHealthy(t).Leader; got != before.Leader {
+			t.Errorf("the primary is %s, want %s", got, before.Leader)
+		}
+	})
 	c.Step(t, "primary_lost", func(t *testing.T, w *testbed.Writer) {
 		lost := c.AwaitHealthy(t).Leader
 		clustertest.Must(t, c.PowerOff(lost))
