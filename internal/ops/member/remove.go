@@ -102,7 +102,11 @@ func (m *Manager) retire(
 			return false, err
 		}
 	}
-	o.Report("asking %s to stop PostgreSQL and leave", member.Name)
+	if member.Role == cluster.RoleData {
+		o.Report("asking %s to stop PostgreSQL and leave", member.Name)
+	} else {
+		o.Report("asking %s to leave", member.Name)
+	}
 	ctx, cancel := m.n.WhileWorking(ctx, retireStallLimit, member.Name)
 	defer cancel()
 	err = m.n.Peers.Call(ctx, http.MethodPost, member.APIAddr(), pathRetire, RetireRequest{AllowEven: allowEven, By: o.Actor()}, nil)
