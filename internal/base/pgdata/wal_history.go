@@ -44,6 +44,38 @@ func HasDiverged(dir string) (bool, error) {
 	return !points.canFollow(history), nil
 }
 
+// FindAbandonedTimeline returns a timeline that the data could continue on, but that is no ancestor of the latest timeline in pg_wal.
+// abandoned is 0 if there is none, or if the data has diverged from the latest timeline.
+func FindAbandonedTimeline(dir string) (abandoned, latest uint32, err error) {
+	points, err := readRecoveryPoints(dir)
+	if err != nil {
+		return 0, 0, err
+	}
+	return findAbandonedTimeline(dir, points)
+}
+
+func findAbandonedTimeline(dir string, points recoveryPoints) (abandoned, latest uint32, err error) {
+	latestHistory, err := readLatestHistory(dir, points.timeline())
+	if err != nil {
+		return 0, 0, err
+	}
+	latest = latestHistory.Newest()
+	if !points.canFollow(latestHistory) {
+		return 0, latest, nil
+	}
+	for timeline := points.timeline() + 1; timeline < latest; timeline++ {
+		history, err := readHistory(dir, timeline)
+		if err != nil {
+			return 0, 0, err
+		}
+		continuesData := history.Index(points.timeline()) >= 0 // unlike a placeholder
+		if continuesData && latestHistory.Index(timeline) < 0 {
+			return timeline, latest, nil
+		}
+	}
+	return 0, latest, nil
+}
+
 // readFollowedHistory is [readLatestHistory], unless the data has diverged from it: a running server then stays on its timeline.
 func readFollowedHistory(dir string, points recoveryPoints) (wal.History, error) {
 	history, err := readLatestHistory(dir, points.timeline())

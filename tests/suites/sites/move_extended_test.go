@@ -3,6 +3,8 @@
 package sites
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -36,6 +38,8 @@ func TestTwoFullSites(t *testing.T) {
 		cutLink(t, c)
 		failOver(t, c, old, next)
 		w := startWriter(t, c, next)
+		c.AwaitCommit(t, w)
+		announceTimeline(t, c, next, "r2")
 		moveTo(t, c, "r1", "--allow-data-loss")
 		c.AwaitCommit(t, w) // both sites accept writes now
 		const timeline = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"
@@ -57,6 +61,21 @@ func TestTwoFullSites(t *testing.T) {
 		requireKeptAside(t, c, next, lost)
 		c.Fixture.Check(t, safety.LostCommits, "r1")
 	})
+}
+
+// announceTimeline gives a replica the history of the primary's timeline, but none of its WAL. A replica gets into that state if it
+// reaches the first site for a moment.
+func announceTimeline(t *testing.T, c *clustertest.Cluster, primary, replica string) {
+	t.Helper()
+	timeline := c.Query(t, primary, "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)")
+	path := clustertest.DataDir + "/pg_wal/" + timeline + ".history"
+	history := onHost(t, c, primary, "cat "+path)
+	countSwitches := func() int {
+		return strings.Count(c.MustRun(t, replica, "logs", "postgres", "-n", "10000"), "new target timeline")
+	}
+	before := countSwitches()
+	onHost(t, c, replica, fmt.Sprintf("printf %%s '%s' | install -o postgres -m 600 /dev/stdin %s", history, path))
+	clustertest.AwaitTrue(t, replica+" to wait for that timeline", func() bool { return countSwitches() > before })
 }
 
 func failOver(t *testing.T, c *clustertest.Cluster, from, to string) {
