@@ -175,6 +175,8 @@ func (f floatingSuite) useClientNetwork(t *testing.T) floatingSuite {
 // leaveClientNetwork undoes useClientNetwork.
 func (f floatingSuite) leaveClientNetwork(t *testing.T) {
 	t.Helper()
+	// The address moves before the switchover has finished, and a setting cannot change until then.
+	f.AwaitStatus(t, "n1", "no operation", func(s api.Status) bool { return len(s.Operations) == 0 })
 	f.MustRun(t, "n1", "config", "set", "--yes", "floating="+f.addr)
 	f.awaitHolder(t)
 	f.clientShell(t, "ip link del c-n1; ip link del c-n2; ip link del clients")
