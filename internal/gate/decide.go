@@ -98,8 +98,6 @@ func decideTakeover(o observation, g guards) (bool, string) {
 		return false, v.Record.validityText(left)
 	}
 	hasOtherSystemID := v.SystemID != "" && o.local.SystemID != "" && v.SystemID != o.local.SystemID
-	// With returns or soleCopy, the owner's timeline is lost with its member key, and checkWAL uses that of the watermark instead.
-	needsOwnersTimeline := !returns && !soleCopy
 	switch {
 	case o.oath > 0:
 		return false, fmt.Sprintf("this node has agreed with %s not to take over for %s", owner, o.oath.Round(time.Millisecond))
@@ -118,15 +116,16 @@ func decideTakeover(o observation, g guards) (bool, string) {
 	case hasOtherSystemID:
 		// Timelines are not comparable: data from before a major upgrade may be on a higher timeline.
 		return false, fmt.Sprintf("the local data has the system identifier %s, but the cluster has %s", o.local.SystemID, v.SystemID)
-	case needsOwnersTimeline && !isOnOwnersTimeline(o):
-		return false, fmt.Sprintf("the local PostgreSQL is on timeline %d, but %s is on %d", o.local.Timeline, owner, v.Timeline)
 	}
 	ok, reason := hasRequiredCommits(o)
+	// With returns or soleCopy, the owner's timeline is lost with its member key, and checkWAL uses that of the watermark instead.
 	switch {
 	case returns:
 		ok, reason = true, "the last primary, whose successor has never served"
 	case soleCopy:
 		ok, reason = true, "the only replica that could confirm commits in strict mode"
+	case ok && !isOnOwnersTimeline(o):
+		return false, describeTimelines(o)
 	}
 	if refusal := checkWAL(o, g).Refusal; ok && refusal != "" {
 		return false, refusal
@@ -144,6 +143,18 @@ func isOnOwnersTimeline(o observation) bool {
 	// on its timeline; hasRequiredCommits checks that this node is one.
 	ownerHasStopped := v.Record.State == Closed
 	return ownerHasStopped && v.Synchronous && o.local.Timeline != 0
+}
+
+// describeTimelines explains why isOnOwnersTimeline is false.
+func describeTimelines(o observation) string {
+	owner := o.view.Record.Owner
+	switch {
+	case o.local.Timeline == 0:
+		return "the timeline of the local PostgreSQL is not known"
+	case o.view.Timeline == 0:
+		return "the timeline of " + owner + " is not known"
+	}
+	return fmt.Sprintf("the local PostgreSQL is on timeline %d, but %s is on %d", o.local.Timeline, owner, o.view.Timeline)
 }
 
 // isReturnOfLastPrimary reports whether this node served last, and its successor was lost before it opened its gate. Patroni would
