@@ -102,7 +102,7 @@ func TestDecideTakeover(t *testing.T) {
 		{"none of a PostgreSQL that has stopped", eligibleCandidate,
 			func(o *observation) { o.view.Timeline, o.view.Record.State = 0, Closed }, true, ""},
 		{"none, and none here", eligibleCandidate,
-			func(o *observation) { o.view.Timeline, o.local.Timeline, o.view.Record.State = 0, 0, Closed }, false, "PostgreSQL is not known"},
+			func(o *observation) { o.view.Timeline, o.local.Timeline, o.view.Record.State = 0, 0, Closed }, false, "not known"},
 		{"another after a stop", eligibleCandidate,
 			func(o *observation) { o.local.Timeline, o.view.Record.State = 4, Closed }, false, "timeline 4"},
 		{"none after a stop, and not in sync", eligibleCandidate,

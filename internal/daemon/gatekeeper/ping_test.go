@@ -13,31 +13,25 @@ func TestPing(t *testing.T) {
 	const hostTimeout, never = time.Second, time.Hour
 	for _, tc := range []struct {
 		name          string
-		serve         func(net.Listener)
+		answersAfter  time.Duration
 		daemonTimeout time.Duration
 		alive         bool
 	}{
-		{"no daemon listens", func(l net.Listener) { _ = l.Close() }, never, true},
-		{"the daemon hangs", func(net.Listener) {}, 10 * time.Millisecond, false},
-		{"the daemon answers later than the host must", func(l net.Listener) { go refuseHandshake(l, hostTimeout*3/2) }, never, true},
+		{"no daemon listens", 0, never, true},
+		{"the daemon needs longer than the kernel may", hostTimeout * 3 / 2, never, true},
+		{"the daemon hangs", never, 10 * time.Millisecond, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			must.Succeed(t, err)
-			defer func() { _ = l.Close() }()
-			tc.serve(l)
+			// The kernel completes the TCP handshake by itself. It resets the connection when the listener closes.
+			answer := func() { _ = l.Close() }
+			defer answer()
+			defer time.AfterFunc(tc.answersAfter, answer).Stop()
 			config := &tls.Config{ServerName: "127.0.0.1", MinVersion: tls.VersionTLS13}
 			if alive := ping(t.Context(), l.Addr().String(), config, hostTimeout, tc.daemonTimeout); alive != tc.alive {
 				t.Errorf("alive = %t, want %t", alive, tc.alive)
 			}
 		})
-	}
-}
-
-// refuseHandshake closes the first connection after a delay.
-func refuseHandshake(l net.Listener, delay time.Duration) {
-	if conn, err := l.Accept(); err == nil {
-		time.Sleep(delay)
-		_ = conn.Close()
 	}
 }
