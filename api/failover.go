@@ -40,7 +40,11 @@ func (c Candidate) String() string {
 	case c.Loss != "":
 		outcome = c.Loss
 	}
-	return fmt.Sprintf("%s: timeline %d, lag %s, %s; %s", c.Name, c.Timeline, LagText(c.LagBytes), role, outcome)
+	timeline := "unknown"
+	if c.Timeline != 0 {
+		timeline = fmt.Sprint(c.Timeline)
+	}
+	return fmt.Sprintf("%s: timeline %s, lag %s, %s; %s", c.Name, timeline, LagText(c.LagBytes), role, outcome)
 }
 
 // FailoverPlan previews a failover in the cluster's current state.
