@@ -4,8 +4,11 @@ package faults
 
 import (
 	"bufio"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"pgha/api"
 	"pgha/internal/gate"
@@ -21,21 +24,55 @@ var losslessFaults = []fault{
 		name: "switchover-target-lost", description: "the target of a switchover loses power before it accepts writes",
 		quick: true, expect: expectNoFailover, maxGap: waitTimeout, script: loseSwitchoverTarget,
 	},
+	{
+		name: "patronictl-failover-refused", description: "patronictl asks for a replica that lacks commits; then the lost primary returns",
+		expect: expectNoFailover, maxGap: 3 * waitTimeout, script: requestFailoverToStaleReplica,
+	},
 }
 
 func losePrimaryOutOfSync(r *trial) {
 	r.configure(r.primary, "set", "strict=on")
-	heal := r.partition(r.primary, r.replica)
-	_, err := r.WaitStatus(timeoutContext(r.T, waitTimeout), "witness", "no replica to be synchronous", func(s api.Status) bool {
-		return s.Leader == r.primary && !slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Sync })
-	})
-	r.must(err)
+	heal := r.cutOffReplica()
 	r.powerOff(r.primary)
 	heal()
 	r.awaitLosslessFailover(r.replica)
 	r.powerOn(r.primary)
 	r.waitForWriteOn(r.replica)
 	r.configure(r.replica, "unset", "strict")
+}
+
+// cutOffReplica cuts the link between the data nodes, and waits until the replica has left the synchronous set.
+func (r *trial) cutOffReplica() (heal func()) {
+	heal = r.partition(r.primary, r.replica)
+	_, err := r.WaitStatus(timeoutContext(r.T, waitTimeout), "witness", "no replica to be synchronous", func(s api.Status) bool {
+		return s.Leader == r.primary && !slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Sync })
+	})
+	r.must(err)
+	return heal
+}
+
+func requestFailoverToStaleReplica(r *trial) {
+	heal := r.cutOffReplica()
+	r.waitForWriteOn(r.primary)
+	r.holdFault(3 * time.Second) // the primary publishes how far its commits reach
+	r.powerOff(r.primary)
+	heal()
+	patronictl := func(args ...string) string {
+		args = append([]string{"-c", "/var/lib/pgha/patroni/patroni.yml"}, args...)
+		out, err := r.Host(r.replica).Run(timeoutContext(r.T, waitTimeout), "patronictl", args...)
+		return fmt.Sprintf("%s %v", out, err)
+	}
+	r.waitFor("the leader key to expire", func() error {
+		if list := patronictl("list"); strings.Contains(list, "Leader") || !strings.Contains(list, "Replica") {
+			return errors.New(list)
+		}
+		return nil
+	})
+	if out := patronictl("failover", "--force", "--candidate", r.replica); !strings.Contains(out, "Failover status unknown") {
+		r.Fatalf("patronictl has left no request: %s", out)
+	}
+	r.powerOn(r.primary)
+	r.waitForWriteOn(r.primary)
 }
 
 func loseSwitchoverTarget(r *trial) {
