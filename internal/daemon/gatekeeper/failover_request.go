@@ -2,9 +2,14 @@ package gatekeeper
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"pgha/api"
+	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 )
@@ -52,7 +57,7 @@ func (r *reactor) newFailoverRequestCheck(ctx context.Context) func() {
 		yieldsSince = now // try again later if this does not help
 		cancelCtx, cancel := context.WithTimeout(ctx, wakeTimeout)
 		defer cancel()
-		if err := cancelDueSwitchover(cancelCtx, n, v); err != nil {
+		if err := cancelDueRequest(cancelCtx, n, v); err != nil {
 			n.Log.Warn("a request of patronictl keeps this node from becoming the primary", "err", err)
 			return
 		}
@@ -60,4 +65,26 @@ func (r *reactor) newFailoverRequestCheck(ctx context.Context) func() {
 			v.Request.Member)
 		r.wakePatroni(ctx, "a failover was cancelled")
 	}
+}
+
+// cancelDueRequest deletes v's request for a switchover or failover, unless it is scheduled for later. It fails if another request has
+// replaced that one, so that the caller decides again.
+func cancelDueRequest(ctx context.Context, n *node.Node, v patroni.ClusterView) error {
+	if v.Request.At.After(time.Now()) {
+		return nil
+	}
+	c, err := n.Etcd()
+	if err != nil {
+		return err
+	}
+	key := patroni.Prefix(n.Config.Cluster) + patroni.KeyFailover
+	isNotNewer := clientv3.Compare(clientv3.ModRevision(key), "<", v.ModRevisions[patroni.KeyFailover]+1) // a deleted key has revision 0
+	resp, err := c.Txn(ctx).If(isNotNewer).Then(clientv3.OpDelete(key)).Commit()
+	if err != nil {
+		return fmt.Errorf("cancel the request for another primary: %w", err)
+	}
+	if !resp.Succeeded {
+		return errors.New("the request for another primary has changed meanwhile")
+	}
+	return nil
 }

@@ -2,15 +2,12 @@ package gatekeeper
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"syscall"
 	"time"
 
 	"pgha/api"
 	"pgha/internal/base/poll"
-	"pgha/internal/node"
-	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 )
 
@@ -109,7 +106,8 @@ func (r *reactor) endStalledShutdown(ctx context.Context, server postmaster) err
 		n.Event(api.EventFault, n.Config.Name, api.ActorPgha, event)
 		return postgres.Kill(killCtx, n.Config.Postgres.DataDir)
 	case shutdownRestart:
-		if err := cancelDueSwitchover(killCtx, n, v); err != nil {
+		// A restarted Patroni would carry the request out before any replica has reconnected.
+		if err := cancelDueRequest(killCtx, n, v); err != nil {
 			return err
 		}
 		n.Event(api.EventFault, n.Config.Name, api.ActorPgha, event+"; it restarts as the primary, because the replicas may lack commits")
@@ -120,21 +118,6 @@ func (r *reactor) endStalledShutdown(ctx context.Context, server postmaster) err
 		poll.Holds(ctx, postgres.ShutdownSampleInterval, postgresRestartTimeout, answersAsPrimary)
 	}
 	return err
-}
-
-// cancelDueSwitchover deletes the request that a restarted Patroni would carry out before any replica has reconnected.
-func cancelDueSwitchover(ctx context.Context, n *node.Node, v patroni.ClusterView) error {
-	if v.Request.At.After(time.Now()) {
-		return nil
-	}
-	c, err := n.Etcd()
-	if err != nil {
-		return err
-	}
-	if _, err := c.Delete(ctx, patroni.Prefix(n.Config.Cluster)+patroni.KeyFailover); err != nil {
-		return fmt.Errorf("cancel the switchover: %w", err)
-	}
-	return nil
 }
 
 // killPatroniAndPostgres kills Patroni first, because it would release the leader key when PostgreSQL exits. The next Patroni
