@@ -51,6 +51,14 @@ func setProcessName() { _ = os.WriteFile("/proc/self/comm", []byte("pgha"), 0) }
 // runNode runs the daemon until ctx is done, and leaves the reason of a failure for pgha status. It logs as text to w, or to the
 // systemd journal if w is connected to it, and as JSON to the file that pgha logs reads.
 func runNode(ctx context.Context, paths config.Paths, w io.Writer) error {
+	if _, err := config.LoadState(paths); errors.Is(err, config.ErrNoNode) { // such a host gets no lock file
+		return err
+	}
+	unlock, err := config.LockDaemon(paths) // before any file is repaired: a reset may be moving them aside
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	repaired := install.RestoreIdentity(paths)
 	level := slog.LevelInfo
 	if cfg, err := config.Load(paths.Config()); err == nil { // daemon.Open reports the error, with the node's other faults
@@ -65,7 +73,7 @@ func runNode(ctx context.Context, paths config.Paths, w io.Writer) error {
 		consoleHandler = logs.NewJournal(level, consoleHandler)
 	}
 	settled := time.AfterFunc(settleTime, func() { doctor.ForgetExit(paths) })
-	err := runDaemon(ctx, paths, slog.New(slog.NewMultiHandler(consoleHandler, fileHandler)), repaired)
+	err = runDaemon(ctx, paths, slog.New(slog.NewMultiHandler(consoleHandler, fileHandler)), repaired)
 	settled.Stop()
 	switch {
 	case err == nil || ctx.Err() != nil || errors.As(err, new(*upgrade.Reexec)):

@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/netip"
 	"os"
@@ -178,25 +177,6 @@ func membersAfterRejoin(d time.Duration) []cluster.Member {
 	out := slices.Clone(testMembers())
 	out[0].JoinedAt = time.Now().Add(d)
 	return out
-}
-
-// A second daemon would take the socket and the children of the first.
-func TestSecondDaemonIsRefused(t *testing.T) {
-	n := openTestDaemon(t)
-	unlock, err := config.LockDaemon(n.Paths)
-	if err != nil {
-		t.Fatal(err)
-	}
-	err = n.Run(t.Context())
-	if want := fmt.Sprintf("is already running on this host (pid %d)", os.Getpid()); err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("a second daemon: %v", err)
-	}
-	unlock()
-	unlock, err = config.LockDaemon(n.Paths)
-	if err != nil {
-		t.Fatalf("after the first: %v", err)
-	}
-	unlock()
 }
 
 func TestReconcileWithoutEtcdChangesNothing(t *testing.T) {

@@ -11,7 +11,6 @@ import (
 	"pgha/internal/daemon/gatekeeper"
 	"pgha/internal/daemon/startcheck"
 	"pgha/internal/model/cluster"
-	"pgha/internal/model/config"
 	"pgha/internal/ops/integrity"
 	"pgha/internal/ops/upgrade"
 	"pgha/systemd"
@@ -23,11 +22,6 @@ func (d *Daemon) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	d.cancelRun = cancel
-	unlock, err := config.LockDaemon(d.Paths)
-	if err != nil {
-		return err
-	}
-	defer unlock()
 	if err := d.firewall.Open(ctx); err != nil {
 		return err
 	}
@@ -37,7 +31,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 	d.firewall.Reconcile(ctx)
 	d.firewall.RouteFromOwnAddress(ctx)
 	if d.Config.Role == cluster.RoleData {
-		err = d.keeper.Install(ctx, gatekeeper.Deps{
+		err := d.keeper.Install(ctx, gatekeeper.Deps{
 			Log: d.opts.Log, Owners: d.owners, Watcher: d.watcher, Programs: d.programs, Holds: &d.holds, Backups: d.backups,
 			WasReplica: d.image.Replica, DistrustReason: d.etcd.DistrustReason(), EtcdBlocker: d.etcd.PromotionBlocker,
 			EtcdVerified: d.etcd.IsVerified, ConfigureHeartbeat: d.heartbeatConfigFunc(), OnTrial: d.image.OnTrial,
@@ -86,7 +80,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 		return nil
 	})
 	runningLoops := startLoops(runCtx, group, d.loops())
-	err = waitForComponents(ctx, runCtx, group)
+	err := waitForComponents(ctx, runCtx, group)
 	d.logAbandoned(runningLoops())
 	if next := (*upgrade.Reexec)(nil); errors.As(context.Cause(ctx), &next) {
 		return d.stopForReexec(next)

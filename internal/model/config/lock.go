@@ -5,18 +5,26 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pgha/internal/base/fsx"
 )
 
 // maxLockRetries is the number of retries, 50 ms apart. If a daemon was killed while forking, its child briefly holds the lock.
 const maxLockRetries = 20
 
 // LockDaemon ensures that no other daemon runs with these paths: a second daemon would take over the socket and the managed
-// processes. The lock is released when the process exits.
+// processes. A reset takes the lock too, so that no daemon starts meanwhile. The lock is released when the process exits.
 func LockDaemon(p Paths) (unlock func(), err error) {
+	if _, err := os.Lstat(p.Run); errors.Is(err, fs.ErrNotExist) { // every boot removes it
+		if err := fsx.MakeDir(p.Run, 0o711, fsx.KeepOwner, fsx.KeepOwner); err != nil {
+			return nil, err
+		}
+	}
 	f, err := os.OpenFile(p.Lock(), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open lock file: %w", err)

@@ -31,22 +31,30 @@ type Step struct {
 }
 
 // ResetSteps returns the steps that reset this host after its unit is removed: stop the remaining processes, remove the firewall
-// and move the data to asideDir.
+// and move the data to asideDir. They hold the daemon's lock from the first step to the last, because a daemon that started in between
+// would restore the files that the reset moves.
 func ResetSteps(p config.Paths, asideDir string) []Step {
+	unlock := func() {}
 	return []Step{
-		{"stop the daemon, Patroni, PostgreSQL and HAProxy", func(ctx context.Context) error { return stopLeftovers(ctx, p) }},
+		{"stop the daemon, Patroni, PostgreSQL and HAProxy", func(ctx context.Context) error {
+			release, err := displaceDaemon(ctx, p)
+			if err == nil {
+				unlock = release
+			}
+			return errors.Join(err, stopLeftovers(ctx, p))
+		}},
 		{"remove the firewall's tables", removeTables},
-		{"move the data aside", func(context.Context) error { return moveAside(p, asideDir) }},
+		{"move the data aside", func(context.Context) error {
+			defer unlock()
+			return moveAside(p, asideDir)
+		}},
 	}
 }
 
-// stopLeftovers stops this node's remaining processes.
+// stopLeftovers stops the processes that this node's daemon has left running.
 func stopLeftovers(ctx context.Context, p config.Paths) error {
 	cfg, errConfig := config.Load(p.Config())
 	var errs []error
-	if err := stopDaemon(ctx, p); err != nil {
-		errs = append(errs, err)
-	}
 	for _, name := range []string{"patroni", "haproxy", api.PartPooler, "heart"} {
 		if err := StopLeftover(ctx, p, name); err != nil {
 			errs = append(errs, fmt.Errorf("stop %s: %w", name, err))
@@ -72,34 +80,21 @@ func StopLeftover(ctx context.Context, p config.Paths, name string) error {
 	return supervisor.Terminate(ctx, pid, syscall.SIGTERM, 90*time.Second)
 }
 
-// stopDaemon terminates a daemon that runs without a unit.
-func stopDaemon(ctx context.Context, p config.Paths) error {
-	r, err := api.NewLocal(p).Report(ctx)
-	if errors.Is(err, api.ErrNotRunning) {
-		return stopDaemonByLock(ctx, p)
-	}
-	if err != nil {
-		return fmt.Errorf("find the daemon: %w", err)
-	}
-	return supervisor.Terminate(ctx, r.PID, syscall.SIGTERM, 3*time.Minute)
-}
-
-// stopDaemonByLock terminates an unresponsive daemon, identified by its lock file.
-func stopDaemonByLock(ctx context.Context, p config.Paths) error {
-	unlock, err := config.LockDaemon(p)
+// displaceDaemon takes the daemon's lock. If a daemon holds it, that daemon runs without a unit, and is terminated first.
+func displaceDaemon(ctx context.Context, p config.Paths) (unlock func(), err error) {
+	unlock, err = config.LockDaemon(p)
 	if err == nil {
-		unlock()
-		return nil
+		return unlock, nil
 	}
-	if errors.Is(err, fs.ErrNotExist) { // no daemon has run since the boot
-		return nil
+	text, readErr := os.ReadFile(p.Lock())
+	pid, parseErr := strconv.Atoi(strings.TrimSpace(string(text)))
+	if readErr != nil || parseErr != nil || pid <= 1 {
+		return nil, fmt.Errorf("find the daemon: %w", err)
 	}
-	text, rerr := os.ReadFile(p.Lock())
-	pid, perr := strconv.Atoi(strings.TrimSpace(string(text)))
-	if rerr != nil || perr != nil || pid <= 1 {
-		return fmt.Errorf("find the daemon: %w", err)
+	if err := supervisor.Terminate(ctx, pid, syscall.SIGTERM, 3*time.Minute); err != nil {
+		return nil, err
 	}
-	return supervisor.Terminate(ctx, pid, syscall.SIGTERM, 3*time.Minute)
+	return config.LockDaemon(p)
 }
 
 // removeTables deletes pgha's nftables tables and its routing table. PostgreSQL must be stopped.

@@ -7,17 +7,16 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+	"time"
 
 	"pgha/internal/model/config"
+	"pgha/tests/kit/must"
 	"pgha/tests/kit/wait"
 )
 
 // A daemon that does not serve its socket yet must also be stopped before its data is moved.
 func TestStopUnresponsiveDaemon(t *testing.T) {
 	p := config.Paths{Run: t.TempDir()}
-	if err := stopDaemon(t.Context(), p); err != nil {
-		t.Errorf("without a daemon: %v", err)
-	}
 	cmd := exec.Command("flock", "--no-fork", p.Lock(), "sleep", "600")
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -35,10 +34,28 @@ func TestStopUnresponsiveDaemon(t *testing.T) {
 	if err := os.WriteFile(p.Lock(), fmt.Appendln(nil, cmd.Process.Pid), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := stopDaemon(t.Context(), p); err != nil {
-		t.Error(err)
-	}
+	unlock, err := displaceDaemon(t.Context(), p)
+	must.Succeed(t, err)
+	unlock()
 	if err := <-exited; err == nil {
 		t.Error("it was not ended by a signal")
 	}
+}
+
+// A daemon that starts during a reset, as it may just after a boot, would restore the files that the reset moves.
+func TestNoDaemonStartsDuringAReset(t *testing.T) {
+	p, _ := initTestNode(t)
+	must.Succeed(t, os.RemoveAll(p.Run)) // as after a boot
+	steps := ResetSteps(p, p.Aside(time.Now()))
+	stop, move := steps[0], steps[len(steps)-1] // the step between them would change this machine's firewall
+
+	must.Succeed(t, stop.Run(t.Context()))
+	if unlock, err := config.LockDaemon(p); err == nil {
+		unlock()
+		t.Error("a daemon could start before the data was moved")
+	}
+	must.Succeed(t, move.Run(t.Context()))
+	unlock, err := config.LockDaemon(p)
+	must.Succeed(t, err)
+	unlock()
 }
