@@ -142,6 +142,7 @@ func snapshotHost(t *testing.T, h *lab.Host) map[string]string {
 	for _, dir := range []string{"/etc/pgha", "/var/lib/pgha", "/run/pgha"} {
 		snapshotTree(t, h, dir, state, func(path string) bool { return daemonRunning && isVolatilePath(path) })
 	}
+	delete(state, "/run/pgha/pgha.lock") // pgha run writes its process ID there before it reads the node's files
 	return state
 }
 
