@@ -86,7 +86,17 @@ func (r *testRig) testImmediateSwitchover(t *testing.T, w *testbed.Writer) {
 	r.awaitEvent(t, "witness", api.EventOperation, "", "switchover is done")
 
 	// A timeout must be reported and must leave the cluster healthy.
-	r.MustFail(t, from, []string{"switchover", "--timeout", "700ms"}, "not done within 700ms")
+	var failure error
+	clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "a switchover to start before its timeout", func() error {
+		_, failure = r.Pgha(timeoutCtx(t, waitTimeout), from, "switchover", "--timeout", "700ms")
+		if failure != nil && strings.Contains(failure.Error(), "nothing was started") { // on a busy machine, the lock took that long
+			return failure
+		}
+		return nil
+	}))
+	if failure == nil || !strings.Contains(failure.Error(), "not done within 700ms") {
+		t.Errorf("a switchover with a timeout of 700ms: %v", failure)
+	}
 	// Patroni may still carry out the request. Wait, so that the next step sees a stable primary.
 	etcd := r.EtcdClient(t, from)
 	clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "Patroni to have done what it was asked for", func() error {
