@@ -15,7 +15,7 @@ import (
 	"pgha/internal/ops/backup/settings"
 )
 
-// stalledPeerRetryDelay is how long a reachable node that accepts no WAL stays excluded.
+// stalledPeerRetryDelay is how long a node stays excluded whose repository can be prepared but accepts no WAL.
 const stalledPeerRetryDelay = 10 * time.Minute
 
 // Job maintains the two node-local repositories while this node admits writers. It keeps running during a backup,
@@ -92,12 +92,8 @@ func (m *Maintainer) reconcileRepo(ctx context.Context, v settings.Stored, name 
 	isBackButExcluded := !state.Ready && state.IsAnswering()
 	switch {
 	case refusesWAL:
-		retryAt := time.Now().Add(stalledPeerRetryDelay)
-		if status := m.n.World().Backups; status == nil || status.LastFull == nil {
-			retryAt = time.Time{} // at once: pgha backup on was interrupted before preparing this node
-		}
-		m.repos.Readiness.MarkUnready(name, retryAt)
 		m.stall.lastProgress = time.Now()
+		return m.excludeStalledRepo(ctx, v, name)
 	case state.SilentFor >= repository.PeerSilenceTimeout:
 		if state.Ready {
 			m.n.Event(api.EventFault, name, api.ActorPgha, "backups go to only one disk, because %s does not answer", name)
@@ -107,8 +103,23 @@ func (m *Maintainer) reconcileRepo(ctx context.Context, v settings.Stored, name 
 		return m.reinstateRepo(ctx, v, name)
 	case isBackButExcluded:
 		return fmt.Errorf("%s is reachable but accepts no WAL, so backups go to only one disk: "+
-			"see pgha logs postgres, and check that both nodes have the same version of pgbackrest", name)
+			"pgha logs postgres shows the cause, and pgha tries that disk again within %.0f minutes", name, stalledPeerRetryDelay.Minutes())
 	}
+	return nil
+}
+
+// excludeStalledRepo stops archiving to a node that answers but accepts no WAL. If its repository cannot be prepared either, that error
+// names the cause, and every later pass tests for the repair. Otherwise only archiving can test for it, which must be rare because it
+// blocks both repositories.
+func (m *Maintainer) excludeStalledRepo(ctx context.Context, v settings.Stored, name string) error {
+	m.repos.Readiness.MarkUnready(name, time.Time{})
+	if status := m.n.World().Backups; status == nil || status.LastFull == nil {
+		return nil // pgha backup on was interrupted before preparing this node, which the next pass does
+	}
+	if err := m.repos.PrepareLocalRepo(ctx, v, name); err != nil {
+		return err
+	}
+	m.repos.Readiness.MarkUnready(name, time.Now().Add(stalledPeerRetryDelay))
 	return nil
 }
 
