@@ -30,21 +30,33 @@ type Step struct {
 	Run  func(context.Context) error
 }
 
+// errDaemonMayRun is the error of the steps that a reset omits because it does not hold the daemon's lock.
+var errDaemonMayRun = errors.New("not done, because the daemon may still be running")
+
 // ResetSteps returns the steps that reset this host after its unit is removed: stop the remaining processes, remove the firewall
 // and move the data to asideDir. They hold the daemon's lock from the first step to the last, because a daemon that started in between
-// would restore the files that the reset moves.
+// would restore the files that the reset moves. Without that lock they change nothing.
 func ResetSteps(p config.Paths, asideDir string) []Step {
-	unlock := func() {}
+	var unlock func() // nil without the lock
 	return []Step{
 		{"stop the daemon, Patroni, PostgreSQL and HAProxy", func(ctx context.Context) error {
 			release, err := displaceDaemon(ctx, p)
-			if err == nil {
-				unlock = release
+			if err != nil {
+				return err
 			}
-			return errors.Join(err, stopLeftovers(ctx, p))
+			unlock = release
+			return stopLeftovers(ctx, p)
 		}},
-		{"remove the firewall's tables", removeTables},
+		{"remove the firewall's tables", func(ctx context.Context) error {
+			if unlock == nil {
+				return errDaemonMayRun
+			}
+			return removeTables(ctx)
+		}},
 		{"move the data aside", func(context.Context) error {
+			if unlock == nil {
+				return errDaemonMayRun
+			}
 			defer unlock()
 			return moveAside(p, asideDir)
 		}},

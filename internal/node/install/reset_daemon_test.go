@@ -3,6 +3,7 @@
 package install
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -58,4 +59,30 @@ func TestNoDaemonStartsDuringAReset(t *testing.T) {
 	unlock, err := config.LockDaemon(p)
 	must.Succeed(t, err)
 	unlock()
+}
+
+// Another daemon may take the lock just after the reset has stopped the first one.
+func TestResetWithoutTheLockMovesNothing(t *testing.T) {
+	p, _ := initTestNode(t)
+	unlock, err := config.LockDaemon(p)
+	must.Succeed(t, err)
+	must.Succeed(t, os.Truncate(p.Lock(), 0)) // without a process ID, the reset cannot stop the holder
+	steps := ResetSteps(p, p.Aside(time.Now()))
+	stop, move := steps[0], steps[len(steps)-1] // the step between them could change this machine's firewall
+
+	if stop.Run(t.Context()) == nil {
+		t.Fatal("the reset took a lock that is held")
+	}
+	if err := move.Run(t.Context()); !errors.Is(err, errDaemonMayRun) {
+		t.Errorf("the move ended with %v", err)
+	}
+	_, err = os.Stat(p.Config())
+	must.Succeed(t, err)
+
+	unlock() // the error says to run the reset again
+	must.Succeed(t, stop.Run(t.Context()))
+	must.Succeed(t, move.Run(t.Context()))
+	if _, err := os.Stat(p.Config()); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("the second reset has left the configuration: %v", err)
+	}
 }
