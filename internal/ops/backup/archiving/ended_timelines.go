@@ -29,7 +29,8 @@ const archiverDelay = 5 * time.Second
 type EndedTimelinesDeps struct {
 	OpenCopies CopyOpener
 	// User returns the PostgreSQL user.
-	User           func() *syscall.Credential
+	User func() *syscall.Credential
+	// ReloadPostgres wakes the archiver, which sleeps for a minute when it is idle or has failed three times.
 	ReloadPostgres func(context.Context) error
 }
 
@@ -42,15 +43,21 @@ func (a *Archiver) EndedTimelinesJob(deps EndedTimelinesDeps) schedule.Job {
 			return v.On && a.n.AdmitsWriters()
 		},
 		Run: func(ctx context.Context) error {
-			applied, unblockErr := a.unblockOldestFile(ctx, deps)
-			queued, queueErr := queueUnmarkedSegments(a.n.Config.Postgres.DataDir, deps.User())
+			dataDir := a.n.Config.Postgres.DataDir
+			listing, err := listWAL(dataDir)
+			if err != nil {
+				return err
+			}
+			queued, queueErr := queueUnmarkedSegments(dataDir, listing, deps.User())
 			if len(queued) > 0 {
 				a.n.Log.Info("archiving WAL of an ended timeline that PostgreSQL has not queued", "files", queued)
+				// The listing lacks these files, which may be the oldest now.
+				return errors.Join(queueErr, deps.ReloadPostgres(ctx))
 			}
-			if applied == leaveFile && len(queued) == 0 {
+			applied, unblockErr := a.unblockOldestFile(ctx, listing, deps)
+			if applied == leaveFile {
 				return errors.Join(unblockErr, queueErr)
 			}
-			// The reload wakes the archiver, which sleeps for a minute when it is idle or has failed three times.
 			return errors.Join(unblockErr, queueErr, deps.ReloadPostgres(ctx))
 		},
 	}
@@ -58,28 +65,27 @@ func (a *Archiver) EndedTimelinesJob(deps EndedTimelinesDeps) schedule.Job {
 
 // unblockOldestFile applies the remedy for the oldest waiting file, and returns it. It never skips a later file, because [Backlog] takes
 // everything before the newest mark for archived.
-func (a *Archiver) unblockOldestFile(ctx context.Context, deps EndedTimelinesDeps) (remedy, error) {
-	dataDir := a.n.Config.Postgres.DataDir
-	status := filepath.Join(dataDir, "pg_wal", "archive_status")
-	waiting, err := ListTrimSuffix(status, ".ready")
-	if err != nil || len(waiting) == 0 {
-		return leaveFile, err
+func (a *Archiver) unblockOldestFile(ctx context.Context, listing walListing, deps EndedTimelinesDeps) (remedy, error) {
+	waiting := trimSuffix(listing.marks, ".ready")
+	if len(waiting) == 0 {
+		return leaveFile, nil
 	}
 	oldest := waiting[0]
 	// A mark from the future is left by a step of the clock.
-	if mark, err := os.Lstat(filepath.Join(status, oldest+".ready")); err == nil && time.Since(mark.ModTime()).Abs() < archiverDelay {
+	mark, err := os.Lstat(filepath.Join(listing.statusDir, oldest+".ready"))
+	if err == nil && time.Since(mark.ModTime()).Abs() < archiverDelay {
 		return leaveFile, nil
 	}
-	found, err := findRemedy(ctx, dataDir, oldest, deps.OpenCopies, func(archived *os.File) error {
+	found, err := findRemedy(ctx, a.n.Config.Postgres.DataDir, oldest, deps.OpenCopies, func(archived *os.File) error {
 		a.n.Log.Info("archiving a repository's version of a WAL segment, which has the same records", "file", oldest)
 		postgres := deps.User()
-		return fsx.WriteFrom(filepath.Join(dataDir, "pg_wal", oldest), archived, 0o600, int(postgres.Uid), int(postgres.Gid))
+		return fsx.WriteFrom(filepath.Join(listing.walDir, oldest), archived, 0o600, int(postgres.Uid), int(postgres.Gid))
 	})
 	if err != nil || found != skipFile {
 		return found, err
 	}
 	a.n.Log.Info("not archiving a WAL segment of an ended timeline, because another file has its content", "file", oldest)
-	return found, markArchived(status, oldest)
+	return found, markArchived(listing.statusDir, oldest)
 }
 
 func markArchived(status, name string) error {

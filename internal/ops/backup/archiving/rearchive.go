@@ -31,33 +31,27 @@ func (p Progress) hasHistoryBefore(timeline uint32) bool {
 // Rearchive marks the WAL that the former primary has not archived as ready in a replica's data directory, and returns the file
 // names. It must run before the promotion, because a later checkpoint may delete the files. It is idempotent.
 func Rearchive(dataDir string, progress Progress) ([]string, error) {
-	walDir := filepath.Join(dataDir, "pg_wal")
-	status := filepath.Join(walDir, "archive_status")
-	present, err := ListTrimSuffix(walDir, "")
+	listing, err := listWAL(dataDir)
 	if err != nil {
 		return nil, err
 	}
-	marks, err := ListTrimSuffix(status, "")
-	if err != nil {
-		return nil, err
-	}
-	dir, err := fsx.OpenRoot(status)
+	dir, err := fsx.OpenRoot(listing.statusDir)
 	if err != nil {
 		return nil, fmt.Errorf("list unarchived WAL: %w", err)
 	}
 	defer func() { _ = dir.Close() }()
-	files := decideUnarchived(trimSuffix(marks, ".done"), present, progress)
-	files = slices.DeleteFunc(files, func(name string) bool { return isPlaceholder(walDir, name) })
+	files := decideUnarchived(trimSuffix(listing.marks, ".done"), listing.present, progress)
+	files = slices.DeleteFunc(files, func(name string) bool { return isPlaceholder(listing.walDir, name) })
 	for _, name := range files {
 		if err := dir.Rename(name+".done", name+".ready"); err != nil {
 			return nil, fmt.Errorf("queue a WAL file for archiving: %w", err)
 		}
 	}
-	resetBacklogAge(dir, slices.Concat(files, trimSuffix(marks, ".ready")))
+	resetBacklogAge(dir, slices.Concat(files, trimSuffix(listing.marks, ".ready")))
 	if len(files) == 0 {
 		return nil, nil
 	}
-	return files, fsx.SyncDir(status)
+	return files, fsx.SyncDir(listing.statusDir)
 }
 
 // resetBacklogAge dates the marks of unarchived files now, because [Backlog] reads the age from them. A replica archives nothing, so
@@ -77,29 +71,6 @@ func isPlaceholder(walDir, name string) bool {
 	}
 	text, err := fsx.ReadFile(filepath.Join(walDir, name))
 	return err == nil && (len(text) == 0 || string(text) == wal.HistoryPlaceholder)
-}
-
-// ListTrimSuffix returns the file names in dir that end with suffix, without the suffix.
-func ListTrimSuffix(dir, suffix string) ([]string, error) {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return nil, fmt.Errorf("list unarchived WAL: %w", err)
-	}
-	names := make([]string, len(entries))
-	for i, e := range entries {
-		names[i] = e.Name()
-	}
-	return trimSuffix(names, suffix), nil
-}
-
-// trimSuffix returns the names that end with suffix, without the suffix.
-func trimSuffix(names []string, suffix string) (out []string) {
-	for _, name := range names {
-		if trimmed, ok := strings.CutSuffix(name, suffix); ok {
-			out = append(out, trimmed)
-		}
-	}
-	return out
 }
 
 // maxUnarchived limits rearchiving to 2 GB of WAL when the lost primary's archive position is unknown.

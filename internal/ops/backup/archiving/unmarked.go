@@ -14,18 +14,8 @@ import (
 
 // queueUnmarkedSegments queues the segments of ended timelines that have no mark although a restore needs them, and returns their names.
 // The primary that wrote them may have been lost before it archived them.
-func queueUnmarkedSegments(dataDir string, postgres *syscall.Credential) (queued []string, _ error) {
-	walDir := filepath.Join(dataDir, "pg_wal")
-	status := filepath.Join(walDir, "archive_status")
-	present, err := ListTrimSuffix(walDir, "")
-	if err != nil {
-		return nil, err
-	}
-	marks, err := ListTrimSuffix(status, "")
-	if err != nil {
-		return nil, err
-	}
-	unmarked := findUnmarked(present, marks)
+func queueUnmarkedSegments(dataDir string, listing walListing, postgres *syscall.Credential) (queued []string, _ error) {
+	unmarked := findUnmarked(listing.present, listing.marks)
 	if len(unmarked) == 0 {
 		return nil, nil
 	}
@@ -38,7 +28,7 @@ func queueUnmarkedSegments(dataDir string, postgres *syscall.Credential) (queued
 		if !precedesFork(segment, history, size) {
 			continue
 		}
-		mark := filepath.Join(status, segment.String()+".ready")
+		mark := filepath.Join(listing.statusDir, segment.String()+".ready")
 		if err := fsx.WriteFile(mark, nil, 0o600, int(postgres.Uid), int(postgres.Gid)); err != nil {
 			return queued, fmt.Errorf("queue a WAL file for archiving: %w", err)
 		}
