@@ -20,6 +20,16 @@ func writeControl(t *testing.T, dir string, version uint32, checkpoint uint64) {
 	}
 }
 
+func TestFollowsPageHeader(t *testing.T) {
+	for lsn, want := range map[uint64]bool{
+		0: false, 0x31000000: false, 0x31000018: false, 0x31000028: true, 0x31000030: false, 0x31002018: true, 0x31002028: false,
+	} {
+		if got := followsPageHeader(lsn, 16<<20); got != want {
+			t.Errorf("%X: got %t", lsn, got)
+		}
+	}
+}
+
 func TestChecksNeedKnownControlFile(t *testing.T) {
 	dir := t.TempDir()
 	expect := func(want string) {

@@ -54,6 +54,16 @@ func checkRecoverable(dir string, points recoveryPoints, deadline time.Time) err
 	return nil
 }
 
+// FindAwaitedRecord returns the position of a WAL record that recovery must replay although the primary may not have written it, or 0.
+// pg_rewind demands WAL up to the primary's insert position. On an empty page, that lies past the end of the last record.
+func FindAwaitedRecord(dir string) (uint64, error) {
+	points, err := readRecoveryPoints(dir)
+	if err != nil || points.segmentSize == 0 || !followsPageHeader(points.consistent, points.segmentSize) {
+		return 0, err
+	}
+	return points.consistent, nil
+}
+
 // WALReaches reports whether recovery of a data directory gets to a position: it is in the directory's timeline history, and the WAL
 // has no gap between the redo position and it. PostgreSQL need not run. It reads every record, however long that takes.
 func WALReaches(dir string, timeline uint32, lsn uint64) bool {

@@ -113,8 +113,8 @@ func (r *walReader) readRange(start, end uint64) error {
 	if err != nil {
 		return err
 	}
-	if offset := end % WALPageSize; offset == r.headerSize(end-offset) { // an insert position on a page that has no record yet
-		end -= offset
+	if followsPageHeader(end, r.segmentSize) {
+		end -= end % WALPageSize
 	}
 	lastSegment := (end - 1) / r.segmentSize
 	for err == nil && r.position < end {
@@ -283,7 +283,7 @@ func (r *walReader) enterPage(remaining uint64) error {
 	if r.continuedBytes() != remaining {
 		return fmt.Errorf("the page at %s does not continue the previous one", wal.FormatLSN(r.position))
 	}
-	r.position += r.headerSize(r.position)
+	r.position += pageHeaderSize(r.position, r.segmentSize)
 	return nil
 }
 
@@ -297,8 +297,14 @@ func (r *walReader) lengthAt(offset uint64) uint64 {
 	return uint64(binary.NativeEndian.Uint32(r.page[offset:]))
 }
 
-func (r *walReader) headerSize(address uint64) uint64 {
-	if address%r.segmentSize == 0 {
+// followsPageHeader reports whether lsn is the insert position on a page that has no record yet.
+func followsPageHeader(lsn, segmentSize uint64) bool {
+	offset := lsn % WALPageSize
+	return offset == pageHeaderSize(lsn-offset, segmentSize)
+}
+
+func pageHeaderSize(address, segmentSize uint64) uint64 {
+	if address%segmentSize == 0 {
 		return longPageHeader
 	}
 	return shortPageHeader

@@ -196,6 +196,10 @@ func withProbe(r api.PostgresReport, p postgres.Probe) api.PostgresReport {
 		r.Role, r.Timeline, r.LSN = api.Primary, p.Timeline, p.WriteLSN
 	case postgres.Recovery:
 		r.Role, r.Timeline, r.LSN = api.Replica, p.Timeline, p.ReceivedLSN
+	case postgres.Starting: // Patroni answers too late, because it tries twice to log in
+		if !p.Stopping {
+			r.State = "starting"
+		}
 	}
 	return r
 }

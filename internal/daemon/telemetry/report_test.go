@@ -29,6 +29,16 @@ func TestRoleFromProbeWithoutPatroni(t *testing.T) {
 	}
 }
 
+func TestStateFromProbeWithoutPatroni(t *testing.T) {
+	noPatroni := api.PostgresReport{State: node.StatePatroniUnreachable}
+	if got := withProbe(noPatroni, postgres.Probe{Kind: postgres.Starting}).State; got != "starting" {
+		t.Errorf("a starting server is %q", got)
+	}
+	if got := withProbe(noPatroni, postgres.Probe{Kind: postgres.Starting, Stopping: true}).State; got != noPatroni.State {
+		t.Errorf("a stopping server is %q", got)
+	}
+}
+
 func TestFindingsAreNoProblemsOfTheNode(t *testing.T) {
 	r := separateFindings(api.Report{Name: "n1", Conditions: api.Conditions{api.CodeCronStopped.New("cause", "remedy")}})
 	if len(r.ActiveConditions()) > 0 || len(r.Problems) > 0 || !r.Findings.On("n1").Has(api.CodeCronStopped) {

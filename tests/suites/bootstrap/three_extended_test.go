@@ -8,11 +8,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"pgha/api"
 	"pgha/tests/kit/clustertest"
+	"pgha/tests/kit/lab"
 	"pgha/tests/kit/testbed"
 )
 
@@ -23,6 +25,7 @@ func TestThreeVariants(t *testing.T) {
 	c.scenario(t, "profile changed under load", c.testProfileChange)
 	c.scenario(t, "pgha killed", c.testDaemonsKilled)
 	c.scenario(t, "leader powered off", c.testPrimaryLoss)
+	c.scenario(t, "rewind from an idle primary", c.testRewindFromIdlePrimary)
 }
 
 // testDaemonsKilled checks that managed processes outlive the daemon and are adopted by the next one, without affecting clients.
@@ -199,4 +202,32 @@ func (c *threeNodeCluster) checkProfile(
 		err = fmt.Errorf("Patroni has %s", out)
 	}
 	return err
+}
+
+// testRewindFromIdlePrimary rewinds a former primary while the new one's WAL ends with an empty segment, and no client writes.
+func (c *threeNodeCluster) testRewindFromIdlePrimary(t *testing.T) {
+	old := c.AwaitHealthy(t).Leader
+	next := clustertest.OtherDataNode(old)
+	clustertest.Must(t, c.PowerOff(old))
+	c.AwaitStatus(t, next, "a failover to "+next, func(s api.Status) bool { return s.Leader == next })
+	clustertest.AwaitTrue(t, next+" to be promoted", func() bool {
+		return c.Query(t, next, "SELECT pg_is_in_recovery()", "--node", next) == "f"
+	})
+	// The background writer adds a record after pg_switch_wal(), though not after the switch of archive_timeout.
+	signalWriter := func(signal syscall.Signal) {
+		isWriter := func(p lab.Proc) bool { return strings.Contains(strings.Join(p.Cmdline, " "), "background writer") }
+		count, err := c.Host(next).SignalAll(isWriter, signal)
+		if err != nil || count != 1 {
+			t.Fatalf("signal the background writer: %d processes, %v", count, err)
+		}
+	}
+	c.Query(t, next, "CHECKPOINT")
+	signalWriter(syscall.SIGSTOP)
+	defer signalWriter(syscall.SIGCONT)
+	clustertest.AwaitTrue(t, next+" to be idle after a segment switch", func() bool {
+		c.Query(t, next, "SELECT pg_switch_wal()") // does nothing on an empty segment
+		return c.Query(t, next, "SELECT max(modification) < now() - interval '10 s' FROM pg_ls_waldir()") == "t"
+	})
+	clustertest.Must(t, c.PowerOn(timeoutCtx(t, stepTimeout), old))
+	c.AwaitHealthy(t)
 }
