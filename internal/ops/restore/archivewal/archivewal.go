@@ -15,8 +15,9 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// StallLimit ends the wait for the current WAL to reach the repository, once no file of a backlog arrives there.
-const StallLimit = time.Minute
+// StallLimit ends the wait for the current WAL to reach the repository, once no file of a backlog arrives there. It outlasts the
+// minute for which a lost data node blocks the archiving to local repositories.
+const StallLimit = 90 * time.Second
 
 // ErrDiscarded means that archive_command discards WAL, for example after the disk was nearly full. PostgreSQL considers that
 // WAL archived.
