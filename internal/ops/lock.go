@@ -78,7 +78,7 @@ func acquireLock(ctx context.Context, n *node.Node, onLost context.CancelCauseFu
 	}
 	lease, err := grantLease(ctx, c)
 	if err != nil {
-		return nil, errLockUnavailable(err)
+		return nil, errLockUnavailable(ctx, err)
 	}
 	attemptCtx, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
@@ -115,14 +115,14 @@ func acquireLock(ctx context.Context, n *node.Node, onLost context.CancelCauseFu
 		if errors.As(err, &refusal) {
 			return nil, err
 		}
-		return nil, errLockUnavailable(err)
+		return nil, errLockUnavailable(ctx, err)
 	}
 	renewCtx, end := context.WithCancel(context.WithoutCancel(ctx))
 	renewals, err := c.KeepAlive(renewCtx, lease.ID)
 	if err != nil {
 		end()
 		release()
-		return nil, errLockUnavailable(err)
+		return nil, errLockUnavailable(ctx, err)
 	}
 	go func() {
 		renewLock(renewCtx, n, lease.ID, renewals)
@@ -176,7 +176,10 @@ func grantLease(ctx context.Context, c *clientv3.Client) (lease *clientv3.LeaseG
 	return lease, err
 }
 
-func errLockUnavailable(err error) error {
+func errLockUnavailable(ctx context.Context, err error) error {
+	if cause := context.Cause(ctx); cause != nil { // a short --timeout says nothing about the quorum
+		return cluster.Errorf(cluster.CodeUnavailable, "cannot acquire the cluster lock, so nothing was started: %v", cause)
+	}
 	return &cluster.Error{Code: cluster.CodeUnavailable,
 		Message: "cannot acquire the cluster lock, so nothing was started (check the quorum with pgha status): " + err.Error()}
 }

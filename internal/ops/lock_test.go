@@ -3,6 +3,7 @@ package ops
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 
 	"pgha/api"
@@ -54,5 +55,15 @@ func TestLockOfInterruptedOperation(t *testing.T) {
 				t.Errorf("got %v, want %v; waited: %t", err, c.want, hasWaited())
 			}
 		})
+	}
+}
+
+func TestLockAfterTimeout(t *testing.T) {
+	r := adoptionRigs(t)(t)
+	ctx, cancel := context.WithCancelCause(t.Context())
+	cancel(errTimeout)
+	_, err := acquireLock(ctx, r.n, cancel, r.newRun(testKind, "root", cancel))
+	if err == nil || !strings.HasSuffix(err.Error(), "nothing was started: "+errTimeout.Error()) {
+		t.Errorf("got %v", err)
 	}
 }

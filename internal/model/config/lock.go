@@ -38,7 +38,7 @@ func LockDaemon(p Paths) (unlock func(), err error) {
 	}
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		pid, _ := io.ReadAll(io.LimitReader(f, 20)) // only for the message
-		err = fmt.Errorf("pgha is already running on this host (pid %s): see pgha status", bytes.TrimSpace(pid))
+		err = fmt.Errorf("pgha is already running on this host (pid %s), or is being reset: see pgha status", bytes.TrimSpace(pid))
 	}
 	if err == nil {
 		err = errors.Join(f.Truncate(0), writeAtStart(f, fmt.Sprintln(os.Getpid())))

@@ -51,7 +51,7 @@ func describeUnknown(f Facts, m api.MemberStatus) string {
 		return m.DescribeStopped() + ", and may still start"
 	case m.DataDir.State == "": // version 0.5.0 reports no more
 	case m.Repository.State == "":
-		return m.Name + " is reading its backup repository"
+		return m.Name + " has not said whether it has backups"
 	case needsRecovery && m.Recovery.Text == "":
 		return m.Name + " is reading its WAL"
 	}
