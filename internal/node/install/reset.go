@@ -58,7 +58,7 @@ func stopLeftovers(ctx context.Context, p config.Paths) error {
 	var errs []error
 	for _, name := range []string{"patroni", "haproxy", api.PartPooler, "heart"} {
 		if err := StopLeftover(ctx, p, name); err != nil {
-			errs = append(errs, fmt.Errorf("stop %s: %w", name, err))
+			errs = append(errs, errNotStopped(name, err))
 		}
 	}
 	if errConfig != nil || cfg.Postgres.DataDir == "" {
@@ -67,9 +67,16 @@ func stopLeftovers(ctx context.Context, p config.Paths) error {
 	info, err := patroni.InspectDataDir(cfg.Postgres.DataDir)
 	if err == nil && info.Running {
 		// SIGINT is PostgreSQL's fast shutdown.
-		errs = append(errs, supervisor.Terminate(ctx, info.PID, syscall.SIGINT, time.Minute))
+		if err := supervisor.Terminate(ctx, info.PID, syscall.SIGINT, time.Minute); err != nil {
+			errs = append(errs, errNotStopped("PostgreSQL", err))
+		}
 	}
 	return errors.Join(errs...)
+}
+
+// errNotStopped advises a reboot, because a process that waits for a disk cannot be killed.
+func errNotStopped(program string, err error) error {
+	return fmt.Errorf("%s does not stop (%w): reboot this host", program, err)
 }
 
 // StopLeftover terminates the named process if an earlier daemon left it running.
@@ -93,7 +100,7 @@ func displaceDaemon(ctx context.Context, p config.Paths) (unlock func(), err err
 		return nil, fmt.Errorf("find the daemon: %w", err)
 	}
 	if err := supervisor.Terminate(ctx, pid, syscall.SIGTERM, 3*time.Minute); err != nil {
-		return nil, err
+		return nil, errNotStopped("the daemon", err)
 	}
 	return config.LockDaemon(p)
 }
