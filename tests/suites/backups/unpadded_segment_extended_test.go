@@ -25,6 +25,7 @@ func TestFailoverDuringSegmentSwitch(t *testing.T) {
 
 	t.Run("the local repositories have the old primary's version", func(t *testing.T) { testArchivedSegment(t, c, "local") })
 	t.Run("only the old primary's repository has its version", func(t *testing.T) { testSegmentInOneRepository(t, c) })
+	t.Run("a restore point outlasts the loss of the replica", func(t *testing.T) { testPointAfterLostReplica(t, c) })
 	c.EnableBackups(t)
 	t.Run("the external repository has the old primary's version", func(t *testing.T) { testArchivedSegment(t, c, "external") })
 	t.Run("the old primary has not archived the segment", func(t *testing.T) { testUnarchivedSegment(t, c) })

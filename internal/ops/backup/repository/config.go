@@ -114,8 +114,15 @@ func (a *Access) writeIfChanged(path, text string, mode fs.FileMode) error {
 	if old, err := os.ReadFile(path); err == nil && string(old) == text {
 		return nil
 	}
-	return fsx.WriteFile(path, []byte(text), mode, 0, int(a.User().Gid))
+	err := fsx.WriteFile(path, []byte(text), mode, 0, int(a.User().Gid))
+	if err == nil && path == a.n.Paths.BackupConf() {
+		a.configVersion.Add(1)
+	}
+	return err
 }
+
+// ConfigVersion changes whenever the configuration of archive_command does.
+func (a *Access) ConfigVersion() uint64 { return a.configVersion.Load() }
 
 // connectScript returns the script that pgBackRest runs in place of SSH.
 //

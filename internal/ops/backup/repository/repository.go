@@ -16,6 +16,7 @@ import (
 	"context"
 	"os/exec"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -54,7 +55,8 @@ type Access struct {
 	sas       sasCache
 	prepareMu sync.Mutex // held while a local repository is created or a stanza is upgraded
 	// sideFilesMu keeps a new side file until the configuration that names it is written.
-	sideFilesMu sync.Mutex
+	sideFilesMu   sync.Mutex
+	configVersion atomic.Uint64
 }
 
 // New returns an Access. It starts no background work.

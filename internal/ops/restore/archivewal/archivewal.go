@@ -28,11 +28,17 @@ var ErrDiscarded = errors.New("WAL is currently discarded instead of archived")
 func OrWarn(ctx context.Context, n *node.Node, leader string, run *ops.Run) {
 	err := errors.New("there is no primary")
 	if leader != "" {
+		defer ReportIfSlow(run)()
 		err = On(ctx, n, leader)
 	}
 	if err != nil && ctx.Err() == nil {
 		run.Report("warning: the newest WAL is not in the repository (%v): the last minutes may be missing", err)
 	}
+}
+
+// ReportIfSlow tells the operator what the operation waits for, unless stop is called within a few seconds.
+func ReportIfSlow(run *ops.Run) (stop func() bool) {
+	return time.AfterFunc(5*time.Second, func() { run.Report("waiting for the newest WAL to reach the repository") }).Stop
 }
 
 // On connects to the primary leader and applies [Switch].

@@ -162,6 +162,7 @@ func Create(ctx context.Context, n *node.Node, run *ops.Run, req api.PointReques
 	run.IfAborted("the restore point was created, and is usable once its WAL is archived: see pgha status")
 	archiveCtx, cancel := stall.WithLimit(ctx, archivewal.StallLimit)
 	defer cancel()
+	defer archivewal.ReportIfSlow(run)()
 	if err := archivewal.Switch(archiveCtx, conn); err != nil {
 		return out, fmt.Errorf("archive the restore point: %w", err)
 	}
