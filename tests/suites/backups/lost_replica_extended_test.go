@@ -21,7 +21,7 @@ func testPointAfterLostReplica(t *testing.T, c *clustertest.Cluster) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() {
-		delay := repository.PeerSilenceTimeout - 15*time.Second
+		delay := repository.PeerSilenceTimeout - 25*time.Second
 		lateSwitch := fmt.Sprintf("SELECT pg_sleep(%.0f), pg_logical_emit_message(false, 'test', ''), pg_switch_wal()",
 			delay.Seconds())
 		if _, err := c.Pgha(t.Context(), primary, "psql", "-Xc", lateSwitch); err != nil {
