@@ -175,6 +175,9 @@ func listProcesses(ctx context.Context, t *testing.T, m *machine.Machine) []proc
 	return all
 }
 
+// postmasterOption distinguishes the server from the runs of postgres -C, with which the daemon checks settings at any time.
+const postmasterOption = " --config-file="
+
 // managedPIDs returns the PIDs of the processes that must outlive the daemon: Patroni, the postmaster, and HAProxy's master and worker.
 func managedPIDs(ctx context.Context, t *testing.T, m *machine.Machine) map[string][]string {
 	t.Helper()
@@ -185,7 +188,7 @@ func managedPIDs(ctx context.Context, t *testing.T, m *machine.Machine) map[stri
 			continue
 		}
 		for name, substr := range map[string]string{
-			"patroni": "/patroni/patroni.yml", "postgres": "/bin/postgres -D ", "haproxy": "/usr/sbin/haproxy ",
+			"patroni": "/patroni/patroni.yml", "postgres": postmasterOption, "haproxy": "/usr/sbin/haproxy ",
 		} {
 			if strings.Contains(p.args, substr) {
 				found[name] = append(found[name], p.pid)

@@ -134,7 +134,7 @@ func (cs *clusterSuite) checkProcessPrivileges(t *testing.T) {
 				}
 			case strings.Contains(p.args, "patroni.yml"):
 				name = "patroni"
-			case strings.HasPrefix(p.args, "/usr/lib/postgresql/") && strings.Contains(p.args, "/bin/postgres -D"),
+			case strings.HasPrefix(p.args, "/usr/lib/postgresql/") && strings.Contains(p.args, postmasterOption),
 				strings.HasPrefix(p.args, "postgres: ") && strings.Contains(p.args, "writer"):
 				name = "postgres"
 			case strings.HasPrefix(p.args, "/usr/sbin/haproxy"):
