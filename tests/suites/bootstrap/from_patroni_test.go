@@ -44,7 +44,7 @@ func TestMoveFromPatroni(t *testing.T) {
 	for _, host := range []string{"n1", "n2", "witness"} {
 		m.configure(t, host)
 	}
-	defer m.showPatroniLogs(t)
+	defer m.explainFailure(t)
 	m.startPatroni(t)
 	m.prepare(t)
 	m.replacePatroni(t)
@@ -100,27 +100,33 @@ func (m *patroniMove) replacePatroni(t *testing.T) {
 }
 
 func (m *patroniMove) returnToPatroni(t *testing.T) {
+	// A new HAProxy sends clients to a stopped server until its first check. With the old configuration, HAProxy 3.0 can leave them
+	// without an answer when it marks that server down.
+	const loginTimeout = " connect_timeout=10"
 	m.follow(t, "pgha reset", "witness", "n2", "n1")
 	m.follow(t, "roles-before-pgha.sql", "n1")
 	m.follow(t, "start --no-block etcd", "n1", "n2")
 	m.follow(t, "start patroni", "n1")
 	m.retry(t, "n1", `patronictl -c "$CONFIG" list | grep 'old_n1.*stopped'`)
 	m.follow(t, "resume --wait", "n1")
-	m.write(t, m.connect(t, "n1", superuserLogin))
+	m.write(t, m.connect(t, "n1", superuserLogin+loginTimeout))
 	m.follow(t, "start patroni", "n2")
 	m.retry(t, "n1", `patronictl -c "$CONFIG" list | grep old_n2`)
 	m.follow(t, "reinit", "n1")
-	m.write(t, m.connect(t, "n2", ownerLogin))
+	m.write(t, m.connect(t, "n2", ownerLogin+loginTimeout))
 	// The old replica needs its password and its rule in pg_hba.conf.
 	m.retry(t, "n2", fmt.Sprintf("psql -U postgres -p 5442 shop -Atc 'SELECT count(*) FROM people' | grep -x %d", m.rows))
 }
 
-func (m *patroniMove) showPatroniLogs(t *testing.T) {
+// explainFailure shows the old programs' logs, and the sockets and processes, which tell where a login hangs.
+func (m *patroniMove) explainFailure(t *testing.T) {
 	if !t.Failed() {
 		return
 	}
 	for _, host := range []string{"n1", "n2"} {
 		t.Logf("the old Patroni on %s:\n%s", host, m.shell(t, host, "tail -n 50 /var/log/pgha/old-patroni.log"))
+		t.Logf("the old HAProxy on %s:\n%s", host, m.shell(t, host, "tail -n 50 /var/log/pgha/old-haproxy.log"))
+		t.Logf("the sockets and processes of %s:\n%s", host, m.shell(t, host, "ss -tanp exclude time-wait; ps -eo pid,stat,wchan,args"))
 	}
 }
 
