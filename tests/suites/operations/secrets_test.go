@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -331,7 +332,7 @@ func (r *testRig) checkCARotation(t *testing.T, leader string, held *heldSession
 	r.checkTrust(t, "back, the file of the former", old, true)
 	r.MustRun(t, clustertest.OtherDataNode(leader), "rotate", "ca", "--sign", "--yes")
 
-	r.MustRun(t, leader, "rotate", "ca", "--finish", "--yes")
+	r.checkCommandsDuring(t, clustertest.OtherDataNode(leader), func() { r.MustRun(t, leader, "rotate", "ca", "--finish", "--yes") })
 	last := r.trustedCAs(t, leader, 1)
 	r.checkTrust(t, "the end, the file of the former", old, false)
 	r.checkTrust(t, "the end, the new file", newCertPool(last), true)
@@ -349,6 +350,23 @@ func (r *testRig) checkCARotation(t *testing.T, leader string, held *heldSession
 	r.MustRun(t, leader, "token", "create")
 	// Replication must be able to reconnect.
 	r.MustRun(t, leader, "psql", "-X", "-c", "SELECT pg_terminate_backend(pid) FROM pg_stat_replication")
+}
+
+// checkCommandsDuring repeats a command that needs etcd on host, while a step of a CA rotation restarts each etcd member.
+func (r *testRig) checkCommandsDuring(t *testing.T, host string, step func()) {
+	ctx := clustertest.Within(t, clustertest.Timeout)
+	stepCtx, endStep := context.WithCancel(ctx)
+	var commands sync.WaitGroup
+	defer commands.Wait()
+	defer endStep()
+	commands.Go(func() {
+		for stepCtx.Err() == nil {
+			if _, err := r.Pgha(ctx, host, "token", "list"); err != nil {
+				t.Errorf("pgha token list on %s: %v", host, err)
+			}
+		}
+	})
+	step()
 }
 
 // trustedCAs returns the certificates printed by pgha cert ca, and checks their number.
