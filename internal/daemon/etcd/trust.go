@@ -23,6 +23,9 @@ const (
 	// etcdRestartLockTTL is how many seconds a node that restarts its etcd member may block the restarts of the others.
 	etcdRestartLockTTL = 60
 	keyEtcdRestartLock = "etcd-turn"
+	// commandGrace lets a command that has just begun finish its calls to etcd. The restart cannot wait for all commands to end,
+	// because pgha rotate ca waits for the restart.
+	commandGrace = 250 * time.Millisecond
 )
 
 // TrustMismatch returns why etcd does not yet trust the CAs in ca.crt, or "". etcd reads them only at startup.
@@ -133,6 +136,11 @@ func (l *Local) tryRestartEtcd(ctx context.Context, srv *embedded.Server) (strin
 func (l *Local) restartEtcd(ctx context.Context, srv *embedded.Server, lease clientv3.LeaseID) error {
 	ctx, cancel := context.WithTimeout(ctx, etcdRestartLockTTL*time.Second)
 	defer cancel()
+	l.n.SetEtcdRestarting(true)
+	defer l.n.SetEtcdRestarting(false)
+	if !poll.Sleep(ctx, commandGrace) {
+		return ctx.Err()
+	}
 	start := time.Now()
 	if err := l.deps.Keeper.ExtendLeaseForRestart(); err != nil { // clients must not notice
 		return err

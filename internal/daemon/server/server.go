@@ -60,7 +60,15 @@ func (s *Server) ServeLocal(ctx context.Context, endpoints []node.Endpoint) erro
 	if err := os.Chmod(path, 0o600); err != nil {
 		return fmt.Errorf("set mode of socket: %w", err)
 	}
-	return api.Serve(ctx, l, LocalHandler(endpoints), s.log)
+	return api.Serve(ctx, l, s.afterEtcdRestart(LocalHandler(endpoints)), s.log)
+}
+
+// afterEtcdRestart delays the requests that arrive during a planned restart of etcd, because most commands would fail without it.
+func (s *Server) afterEtcdRestart(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s.n.AwaitEtcdRestart(r.Context())
+		next.ServeHTTP(w, r)
+	})
 }
 
 // LocalHandler returns the handler for the endpoints of the unix socket.
