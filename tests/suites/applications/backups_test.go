@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -161,40 +160,10 @@ func testBackupSchedule(t *testing.T, c *clustertest.Cluster, repoDir string) {
 		c.AwaitStatus(t, next, "the backup that is due", func(s api.Status) bool {
 			return s.Leader == next && s.Backups.Last.Started.After(due.Add(-time.Second)) && s.Backups.Next.After(due.Add(time.Hour))
 		})
-		// The primary scans the repository after the backup, and next an hour later. Wait for the first scan, which would
-		// overwrite the state injected below.
-		var done time.Time
-		err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "the schedule to be done with it", func() error {
-			events := scheduledEventsSince(t, c, next, start)["backup-now is done"]
-			if len(events) == 0 {
-				return errors.New("it is not")
-			}
-			done = events[len(events)-1]
-			return nil
+		clustertest.AwaitTrue(t, "the end of the scheduled backup", func() bool {
+			return len(scheduledEventsSince(t, c, next, start)["backup-now is done"]) > 0
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		s = c.AwaitStatus(t, next, "a look at the store after the backup", func(s api.Status) bool { return s.Backups.Looked.After(done) })
-
-		// Pretend that backups have been enabled for longer and that the last check is over a week old.
-		backupStatus := *s.Backups
-		// predates the last scan, so it is not taken as a new one
-		backupStatus.From, backupStatus.Check, backupStatus.Looked = start.Add(-2*time.Hour), nil, start
-		put := func(key string, v any) {
-			data, err := json.Marshal(v)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if _, err := c.EtcdClient(t, next).Put(clustertest.Within(t, clustertest.Timeout),
-				cluster.NewStore(nil, s.ClusterID).Prefix()+key, string(data)); err != nil {
-				t.Fatal(err)
-			}
-		}
-		put(check.Key, api.RestoreCheck{Node: old, Started: start.AddDate(0, 0, -8)})
-		put(settings.KeyStatus, backupStatus)
-		s = c.AwaitStatus(t, next, "the restore check that is due",
-			func(s api.Status) bool { return s.Backups.Check != nil && s.Backups.Check.Started.After(start) })
+		s = awaitScheduledCheck(t, c, next, start)
 		if s.Backups.Check.Problem != "" || s.Backups.Check.Size == 0 {
 			t.Errorf("the restore check: %+v", s.Backups.Check)
 		}
@@ -209,6 +178,34 @@ func testBackupSchedule(t *testing.T, c *clustertest.Cluster, repoDir string) {
 			t.Errorf("made by the schedule: %v", events)
 		}
 		t.Logf("%s", c.MustRun(t, old, "backup"))
+	})
+}
+
+// awaitScheduledCheck pretends that the backups are two hours old and that the last restore check is over a week old. It then waits for
+// the result of a check that has started after since.
+func awaitScheduledCheck(t *testing.T, c *clustertest.Cluster, primary string, since time.Time) api.Status {
+	t.Helper()
+	etcd := c.EtcdClient(t, primary)
+	prefix := cluster.NewStore(nil, c.AwaitHealthy(t).ClusterID).Prefix()
+	put := func(key string, v any) {
+		data, err := json.Marshal(v)
+		clustertest.Must(t, err)
+		_, err = etcd.Put(clustertest.Within(t, clustertest.Timeout), prefix+key, string(data))
+		clustertest.Must(t, err)
+	}
+	put(check.Key, api.RestoreCheck{Node: primary, Started: since.AddDate(0, 0, -8)})
+	pretendedFrom := since.Add(-2 * time.Hour)
+	return c.AwaitStatus(t, primary, "the restore check that is due", func(s api.Status) bool {
+		if s.Backups.Check != nil && s.Backups.Check.Started.After(since) {
+			return true
+		}
+		// The primary scans the repository when it finds a status that it has not written, and so restores the true age each time.
+		if s.Backups.From.After(pretendedFrom) {
+			pretended := *s.Backups
+			pretended.From, pretended.Check = pretendedFrom, nil
+			put(settings.KeyStatus, pretended)
+		}
+		return false
 	})
 }
 
