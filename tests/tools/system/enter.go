@@ -64,11 +64,23 @@ func sharedDirectories(paths goPaths) []string {
 	if paths.GOTMPDIR != "" {
 		dirs = append(dirs, paths.GOTMPDIR)
 	}
-	// The upgrade tests read the history, which a linked worktree keeps elsewhere. They report it themselves if there is none.
-	history, err := exec.Command("git", "-c", "safe.directory=*", "rev-parse", "--path-format=absolute", "--git-common-dir").Output()
-	if err == nil {
-		dirs = append(dirs, strings.TrimSpace(string(history)))
-	}
+	dirs = append(dirs, historyDirectories()...)
 	slices.Sort(dirs)
 	return slices.Compact(dirs)
+}
+
+// historyDirectories returns where git keeps the history that the upgrade tests read. A linked worktree keeps it elsewhere, and a clone
+// may borrow objects from another. Errors are ignored, because those tests report a missing history themselves.
+func historyDirectories() (dirs []string) {
+	common, err := exec.Command("git", "-c", "safe.directory=*", "rev-parse", "--path-format=absolute", "--git-common-dir").Output()
+	if err != nil {
+		return nil
+	}
+	counts, _ := exec.Command("git", "-c", "safe.directory=*", "-c", "core.quotePath=false", "count-objects", "-v").Output()
+	for line := range strings.Lines(string(counts)) {
+		if dir, ok := strings.CutPrefix(line, "alternate: "); ok && filepath.IsAbs(dir) {
+			dirs = append(dirs, strings.TrimSpace(dir))
+		}
+	}
+	return append(dirs, strings.TrimSpace(string(common)))
 }
