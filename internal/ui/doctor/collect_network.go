@@ -31,6 +31,8 @@ const (
 	servicePostgres = "PostgreSQL"
 
 	probeTimeout = 2 * time.Second
+	// serviceRestartTime is what etcd and Patroni's API need to load new CA certificates.
+	serviceRestartTime = time.Second
 	// dropWindow covers the retransmitted SYN of the other members, which probe at the same time.
 	dropWindow = 1500 * time.Millisecond
 )
@@ -50,7 +52,8 @@ func readNetwork(ctx context.Context, s *localNode) (applyFunc, error) {
 	probe := func(m cluster.Member, port uint16, service string, f func(context.Context, string, *Probe) error) {
 		wg.Go(func() {
 			r := Probe{Member: m.Name, Port: port, What: service}
-			if err := f(ctx, netip.AddrPortFrom(m.Addr, port).String(), &r); err != nil {
+			addr := netip.AddrPortFrom(m.Addr, port).String()
+			if err := probeAcrossRestart(ctx, func() error { return f(ctx, addr, &r) }); err != nil {
 				r.Error, r.Refused = probeErrorText(err), errors.Is(err, syscall.ECONNREFUSED)
 			}
 			mu.Lock()
@@ -94,6 +97,16 @@ func readNetwork(ctx context.Context, s *localNode) (applyFunc, error) {
 	dropping := watchDrops(ctx, s)
 	wg.Wait()
 	return func(f *Facts) { f.Reached, f.Paths, f.Dropping = out, paths, dropping }, nil
+}
+
+// probeAcrossRestart repeats a probe once if its connection was refused or broken off, as both a restart and a firewall do.
+func probeAcrossRestart(ctx context.Context, probe func() error) error {
+	err := probe()
+	mayBeRestart := errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF)
+	if !mayBeRestart || !poll.Sleep(ctx, serviceRestartTime) {
+		return err
+	}
+	return probe()
 }
 
 // serviceOfCounter has the firewall's counters of the ports that only members use.
