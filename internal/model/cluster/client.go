@@ -295,7 +295,8 @@ func transportError(addr string, err error) *Error {
 	switch {
 	case errors.Is(err, pki.ErrPinMismatch):
 		return newError(CodePinMismatch, "%s could not prove that it belongs to the token's cluster: "+
-			"this is a man-in-the-middle attack, or the token is for another cluster (%s); nothing was sent",
+			"pgha rotate ca has revoked the token, it is for another cluster, or this is a man-in-the-middle attack (%s); "+
+			"nothing was sent; try a new token from pgha token create",
 			addr, err).withCause(err)
 	case errors.Is(err, pki.ErrOtherCluster):
 		return newError(CodeOtherCluster, "the token does not match %s, which belongs to another cluster (%s); nothing was sent",
