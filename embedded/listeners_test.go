@@ -13,6 +13,7 @@ import (
 	"sync"
 	"testing"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
@@ -228,8 +229,14 @@ func TestPeerPortRejectsNonMembers(t *testing.T) {
 func TestStopWithClients(t *testing.T) {
 	s, ca, _ := startWithAuth(t)
 	c := connect(t, s.cfg.ClientURL, ca.Client(t, "patroni"))
-	events := c.Watch(testContext(t), "/service/demo/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
-	<-events
+	// c.Watch would reconnect while the server stops, and c.Close can then hang inside etcd's client.
+	watch, err := etcdserverpb.NewWatchClient(c.ActiveConnection()).Watch(testContext(t))
+	must.Succeed(t, err)
+	create := &etcdserverpb.WatchRequest_CreateRequest{CreateRequest: &etcdserverpb.WatchCreateRequest{Key: []byte("/service/demo/")}}
+	must.Succeed(t, watch.Send(&etcdserverpb.WatchRequest{RequestUnion: create}))
+	if created, err := watch.Recv(); err != nil || created.Canceled {
+		t.Fatalf("create a watch: %v, %v", created, err)
+	}
 	tr := &http.Transport{TLSClientConfig: ca.Client(t, "patroni")}
 	defer tr.CloseIdleConnections()
 	req, err := http.NewRequestWithContext(testContext(t), http.MethodPost, s.cfg.ClientURL+"/v3/watch",
