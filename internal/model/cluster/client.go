@@ -129,6 +129,9 @@ func combineFailures(failed []failedAttempt) error {
 	worst := slices.MinFunc(failed, func(a, b failedAttempt) int {
 		return slices.Index(tryNextCodes, a.err.Code) - slices.Index(tryNextCodes, b.err.Code)
 	})
+	if worst.err.Code == CodePinMismatch { // the members share one CA, so a further mismatch has the same cause
+		failed = slices.DeleteFunc(failed, func(f failedAttempt) bool { return f.err.Code == CodePinMismatch && f != worst })
+	}
 	if len(failed) == 1 && worst.err.Code != CodeUnreachable {
 		return worst.err
 	}
@@ -295,9 +298,9 @@ func transportError(addr string, err error) *Error {
 	switch {
 	case errors.Is(err, pki.ErrPinMismatch):
 		return newError(CodePinMismatch, "%s could not prove that it belongs to the token's cluster: "+
-			"pgha rotate ca has revoked the token, it is for another cluster, or this is a man-in-the-middle attack (%s); "+
+			"pgha rotate ca has revoked the token, it is for another cluster, or this is a man-in-the-middle attack; "+
 			"nothing was sent; try a new token from pgha token create",
-			addr, err).withCause(err)
+			addr).withCause(err)
 	case errors.Is(err, pki.ErrOtherCluster):
 		return newError(CodeOtherCluster, "the token does not match %s, which belongs to another cluster (%s); nothing was sent",
 			addr, err).withCause(err)

@@ -271,6 +271,26 @@ func TestJoinManInTheMiddle(t *testing.T) {
 	assertEtcdUnchanged(t, before)
 }
 
+func TestJoinReportsAnotherCAOnce(t *testing.T) {
+	s := newTestServer(t)
+	second := serve(t, s.fixture, &Server{Store: s.store, Identity: s.id, Node: "n2", Membership: s.members}, new(atomic.Int32))
+	dead := fmt.Sprintf("127.0.0.1:%d", freeport.Next(t))
+	tok, req := s.createToken(t, TokenSpec{Role: RoleData}), newJoinRequest(t, "node3", RoleData, 3)
+	tok.Pin[0]++ // as after a rotation of the CA
+
+	tok.Addrs = []string{s.addr, second}
+	_, err := join(t, tok, req)
+	const fourLines = 4 * 80
+	if !errors.Is(err, ErrPinMismatch) || strings.Count(err.Error(), "man-in-the-middle") != 1 || len(err.Error()) > fourLines {
+		t.Errorf("two members: %v", err)
+	}
+	tok.Addrs = []string{dead, s.addr, second}
+	_, err = join(t, tok, req)
+	if !errors.Is(err, ErrPinMismatch) || strings.Count(err.Error(), "man-in-the-middle") != 1 || !strings.Contains(err.Error(), dead) {
+		t.Errorf("two members and an address that does not answer: %v", err)
+	}
+}
+
 func TestJoinTriesEveryAddress(t *testing.T) {
 	s := newTestServer(t)
 	dead := fmt.Sprintf("127.0.0.1:%d", freeport.Next(t))

@@ -68,8 +68,7 @@ func verifyPinned(chain []*x509.Certificate, pin [32]byte, clusterID string, now
 	}
 	leaf, ca := chain[0], chain[len(chain)-1]
 	if have := spkiHash(ca); subtle.ConstantTimeCompare(have[:], pin[:]) != 1 {
-		return nil, fmt.Errorf("%w: pin of %q is %x, want %x: wrong address, or a man-in-the-middle attack",
-			ErrPinMismatch, ca.Subject, have, pin)
+		return nil, fmt.Errorf("%w: pin of %q is %x, want %x", ErrPinMismatch, ca.Subject, have, pin)
 	}
 	caCluster, err := checkCA(ca)
 	if err != nil {
