@@ -6,9 +6,9 @@ import (
 	"io"
 	"os"
 	"strings"
-	"syscall"
 
 	"pgha/api"
+	"pgha/internal/base/neterr"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
 	"pgha/internal/ui/doctor"
@@ -61,6 +61,7 @@ func (s offlineStatus) nextSteps() api.NextSteps {
 // readOfflineStatus answers for a host that is no complete node, and for a caller without rights. All else is doctor's diagnosis.
 func readOfflineStatus(ctx context.Context, paths config.Paths, cause error) offlineStatus {
 	hangs := errors.Is(cause, context.DeadlineExceeded)
+	exitedDuringRequest := neterr.IsLost(cause) // as a daemon that keeps exiting may do
 	failure, noNode := doctor.DiagnoseDaemon(ctx, paths, install.CheckStart, hangs)
 	state, stateErr := config.LoadState(paths)
 	step := api.NextStep{Action: api.StepRepairHost, Node: state.Node}
@@ -69,7 +70,7 @@ func readOfflineStatus(ctx context.Context, paths config.Paths, cause error) off
 		return describeSetup(paths, state)
 	case stateErr != nil && os.Geteuid() != 0:
 		return offlineStatus{"pgha status needs root", []string{"sudo pgha status"}, step}
-	case !hangs && !errors.Is(cause, api.ErrNotRunning) && state.Removed == nil && !isCutOff(cause):
+	case !hangs && !errors.Is(cause, api.ErrNotRunning) && state.Removed == nil && !exitedDuringRequest:
 		return offlineStatus{cause.Error(), []string{}, step}
 	}
 	step.Action, step.Command = failure.Action, failure.Command
@@ -78,11 +79,6 @@ func readOfflineStatus(ctx context.Context, paths config.Paths, cause error) off
 		todo = append(todo, "ask another node: the rest of the cluster may be up")
 	}
 	return offlineStatus{failure.Message, todo, step}
-}
-
-// isCutOff reports whether the daemon exited during the request, as one that keeps exiting may do.
-func isCutOff(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
 }
 
 // describeSetup describes a host that is not a complete node, and its last setup command. state is zero if it has none.

@@ -23,9 +23,6 @@ func (e describedError) Unwrap() error { return e.cause }
 
 // Describe rewords a failed connection to server, such as "PostgreSQL on n1". Other errors, like those of TLS, keep their text.
 func Describe(server string, err error) error {
-	isAny := func(causes ...error) bool {
-		return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
-	}
 	const operatorIntervention = "57P0" // the SQLSTATEs of a server that starts or stops
 	switch refusal, isRefusal := errors.AsType[*pgconn.PgError](err); {
 	case err == nil:
@@ -34,18 +31,24 @@ func Describe(server string, err error) error {
 		return describedError{server + " refused the connection: " + refusal.Message, err}
 	case isRefusal:
 		return err
-	case isAny(syscall.ECONNREFUSED):
+	case errors.Is(err, syscall.ECONNREFUSED):
 		return describedError{server + " refused the connection", err}
-	case isAny(syscall.ENOENT) && errors.As(err, new(*net.OpError)): // a Unix socket, and not a certificate's file
+	case errors.Is(err, syscall.ENOENT) && errors.As(err, new(*net.OpError)): // a Unix socket, and not a certificate's file
 		return describedError{server + " is not running", err}
-	case isAny(io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.ECONNABORTED, syscall.EPIPE):
+	case IsLost(err):
 		return describedError{"the connection to " + server + " was lost", err}
-	case isAny(syscall.EHOSTUNREACH, syscall.ENETUNREACH):
+	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
 		return describedError{server + " cannot be reached", err}
 	case isTimeout(err):
 		return describedError{server + " did not answer in time", err}
 	}
 	return err
+}
+
+// IsLost reports whether an established connection was closed or reset before the exchange had ended.
+func IsLost(err error) bool {
+	causes := []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.ECONNABORTED, syscall.EPIPE}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 func isTimeout(err error) bool {

@@ -6,15 +6,15 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/crypto/ssh"
+
+	"pgha/internal/base/neterr"
 )
 
 const hostKeyTimeout = 10 * time.Second
@@ -72,7 +72,7 @@ func (s Store) ReadHostKey(ctx context.Context) (key HostKey, err error) {
 	switch {
 	case key.Fingerprint != "":
 		return key, nil
-	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
+	case neterr.IsLost(err):
 		return key, fmt.Errorf("%s does not answer as an SSH server. If the address and port are right, %s", address, msgSSHRefusesConnections)
 	}
 	return key, fmt.Errorf("%s does not answer as an SSH server (%w): check the repository's address and port", address, err)

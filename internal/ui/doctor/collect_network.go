@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/neterr"
 	"pgha/internal/base/netpath"
 	"pgha/internal/base/poll"
 	"pgha/internal/host/firewall"
@@ -102,7 +103,7 @@ func readNetwork(ctx context.Context, s *localNode) (applyFunc, error) {
 // probeAcrossRestart repeats a probe once if its connection was refused or broken off, as both a restart and a firewall do.
 func probeAcrossRestart(ctx context.Context, probe func() error) error {
 	err := probe()
-	mayBeRestart := errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF)
+	mayBeRestart := errors.Is(err, syscall.ECONNREFUSED) || neterr.IsLost(err)
 	if !mayBeRestart || !poll.Sleep(ctx, serviceRestartTime) {
 		return err
 	}
