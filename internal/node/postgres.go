@@ -56,6 +56,15 @@ func (n *Node) Primary(ctx context.Context) (cluster.Member, error) {
 	return n.Member(l.Serving())
 }
 
+// ConnectPrimary connects to the present primary as [Node.ConnectPostgres] does. Two calls may reach different nodes.
+func (n *Node) ConnectPrimary(ctx context.Context, database string) (*pgx.Conn, error) {
+	primary, err := n.Primary(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return n.ConnectPostgres(ctx, primary, database)
+}
+
 // ConnectPostgres connects to a data node's PostgreSQL as the superuser: locally through the private socket, otherwise over TLS
 // with the operator's certificate.
 func (n *Node) ConnectPostgres(ctx context.Context, m cluster.Member, database string) (*pgx.Conn, error) {

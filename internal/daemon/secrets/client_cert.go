@@ -50,11 +50,7 @@ func checkClientCert(req api.ClientCertRequest, members []cluster.Member) error 
 
 // checkClientRole refuses all but ordinary login roles.
 func (m *Manager) checkClientRole(ctx context.Context, user string) error {
-	primary, err := m.n.Primary(ctx)
-	if err != nil {
-		return err
-	}
-	conn, err := m.n.ConnectPostgres(ctx, primary, "postgres")
+	conn, err := m.n.ConnectPrimary(ctx, "postgres")
 	if err != nil {
 		return err
 	}

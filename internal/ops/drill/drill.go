@@ -241,11 +241,7 @@ func execute(ctx context.Context, n *node.Node, sql string) error {
 }
 
 func onPrimary(ctx context.Context, n *node.Node, f func(*pgx.Conn) error) error {
-	m, err := n.Primary(ctx)
-	if err != nil {
-		return err
-	}
-	conn, err := n.ConnectPostgres(ctx, m, "postgres")
+	conn, err := n.ConnectPrimary(ctx, "postgres")
 	if err != nil {
 		return err
 	}

@@ -105,7 +105,7 @@ func (w *work) inspectDatabase(ctx context.Context, n *node.Node, conn *pgx.Conn
 	case in.Name != "pg_cron" || cronDatabase == in.Database:
 		return nil
 	}
-	return pgsession.InDatabase(ctx, connectToPrimary(n), cronDatabase, func(other *pgx.Conn) error {
+	return pgsession.InDatabase(ctx, n.ConnectPrimary, cronDatabase, func(other *pgx.Conn) error {
 		var used bool
 		if err := other.QueryRow(ctx, "SELECT to_regclass('cron.job') IS NOT NULL").Scan(&used); err != nil || !used {
 			return err

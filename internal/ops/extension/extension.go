@@ -42,20 +42,10 @@ func checkRequest(n *node.Node, in api.ExtensionRequest) error {
 	return cmp.Or(checkNames(in), refuseSuperuserOnly(in.Name), node.RequireOneVersion(n.World().Members))
 }
 
-func connectToPrimary(n *node.Node) pgsession.Connector {
-	return func(ctx context.Context, database string) (*pgx.Conn, error) {
-		m, err := n.Primary(ctx)
-		if err != nil {
-			return nil, err
-		}
-		return n.ConnectPostgres(ctx, m, database)
-	}
-}
-
 // onPrimary calls do with a session in a database. It adds PostgreSQL's details to an error, such as the dependent objects.
 func onPrimary(ctx context.Context, n *node.Node, database string, do func(*pgx.Conn) error) error {
 	found := false // stays false if InDatabase skips a database that is missing or accepts no connections
-	err := pgsession.InDatabase(ctx, connectToPrimary(n), database, func(conn *pgx.Conn) error {
+	err := pgsession.InDatabase(ctx, n.ConnectPrimary, database, func(conn *pgx.Conn) error {
 		found = hasDatabase(ctx, conn, database)
 		if !found {
 			return nil
@@ -93,7 +83,7 @@ func list(ctx context.Context, n *node.Node, _ *ops.Run, in api.ExtensionRequest
 		return err
 	}
 	if in.Database == "" {
-		err = pgsession.ForEachDatabase(ctx, connectToPrimary(n), read)
+		err = pgsession.ForEachDatabase(ctx, n.ConnectPrimary, read)
 	} else {
 		err = onPrimary(ctx, n, in.Database, func(conn *pgx.Conn) error { return read(in.Database, conn) })
 	}

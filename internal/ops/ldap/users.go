@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	goldap "github.com/go-ldap/ldap/v3"
-	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
@@ -14,15 +13,6 @@ import (
 	"pgha/internal/ops"
 	"pgha/internal/pg/sqladmin"
 )
-
-// dial connects to a database on the primary.
-func (m *manager) dial(ctx context.Context, database string) (*pgx.Conn, error) {
-	primary, err := m.n.Primary(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return m.n.ConnectPostgres(ctx, primary, database)
-}
 
 func newUser(in api.UserRequest) sqladmin.NewUser {
 	return sqladmin.NewUser{Name: in.Name, Database: in.Database, ReadOnly: in.ReadOnly}
@@ -54,7 +44,7 @@ func (m *manager) checkAdd(ctx context.Context, in api.UserRequest) (p api.Plan,
 	if len(d.Servers) == 0 {
 		return p, "", cluster.Errorf(cluster.CodeConflict, "LDAP is off: run pgha user ldap on first")
 	}
-	exists, err := sqladmin.CheckLDAPUser(ctx, m.dial, newUser(in))
+	exists, err := sqladmin.CheckLDAPUser(ctx, m.n.ConnectPrimary, newUser(in))
 	if errors.As(err, new(*sqladmin.Refusal)) {
 		return p, "", cluster.Errorf(cluster.CodeConflict, "%s", err)
 	}
@@ -78,7 +68,7 @@ func (m *manager) add(ctx context.Context, n *node.Node, r *ops.Run, in api.User
 	if err != nil {
 		return none, err
 	}
-	if err := sqladmin.AddLDAPUser(ctx, m.dial, newUser(in)); err != nil {
+	if err := sqladmin.AddLDAPUser(ctx, m.n.ConnectPrimary, newUser(in)); err != nil {
 		return none, err
 	}
 	n.Event(api.EventSecrets, "", r.Actor(), "user %s logs in through LDAP", in.Name)

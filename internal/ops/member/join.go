@@ -174,11 +174,7 @@ func (m *Manager) checkSlotName(ctx context.Context, member cluster.Member) erro
 func (m *Manager) findSlotOnPrimary(ctx context.Context, slot string) (found, logical bool) {
 	ctx, cancel := context.WithTimeout(ctx, slotQueryTimeout)
 	defer cancel()
-	primary, err := m.n.Primary(ctx)
-	if err != nil {
-		return false, false
-	}
-	conn, err := m.n.ConnectPostgres(ctx, primary, "postgres")
+	conn, err := m.n.ConnectPrimary(ctx, "postgres")
 	if err != nil {
 		return false, false
 	}

@@ -128,11 +128,7 @@ func checkIntegrity(ctx context.Context, s *engine.Server, c api.RestoreCheck, p
 func (ch *Checker) primaryTime(ctx context.Context) (now time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeat.Timeout)
 	defer cancel()
-	primary, err := ch.n.Primary(ctx)
-	if err != nil {
-		return now
-	}
-	conn, err := ch.n.ConnectPostgres(ctx, primary, "postgres")
+	conn, err := ch.n.ConnectPrimary(ctx, "postgres")
 	if err != nil {
 		return now
 	}

@@ -44,7 +44,7 @@ func checkDatabase(ctx context.Context, n *node.Node, req api.RecreateRequest) e
 	if err := cmp.Or(err, target.CheckDatabaseName(req.Database), node.RequireOneVersion(n.World().Members)); err != nil {
 		return err
 	}
-	return asConflict(sqladmin.CanRecreate(ctx, sqladmin.Dial(connectToPrimary(n)), req.Database))
+	return asConflict(sqladmin.CanRecreate(ctx, n.ConnectPrimary, req.Database))
 }
 
 func planDatabase(ctx context.Context, n *node.Node, req api.RecreateRequest) (api.Plan, error) {
@@ -111,7 +111,7 @@ func (l *Loader) loadDatabase(ctx context.Context, req api.RecreateRequest) ([]s
 	if err != nil {
 		return nil, err
 	}
-	defer stall.Watch(ctx, loadProbe(connectToPrimary(l.n), loadProbeInterval))()
+	defer stall.Watch(ctx, loadProbe(l.n.ConnectPrimary, loadProbeInterval))()
 	notes, err := sqladmin.Recreation{
 		Name: req.Database, Copy: s.Connect,
 		Live: func(ctx context.Context, database string) (*pgx.Conn, error) {

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"pgha/internal/base/stall"
 	"pgha/internal/node"
 	"pgha/internal/ops/restore/sidecopy"
@@ -30,16 +28,6 @@ func NewLoader(n *node.Node, jobs *worker.Jobs, keeper *sidecopy.Keeper) *Loader
 func (l *Loader) RegisterTasks() {
 	databaseTask.Register(l.n, l.loadDatabase)
 	tableTask.Register(l.n, l.loadTable)
-}
-
-func connectToPrimary(n *node.Node) tablerestore.Connect {
-	return func(ctx context.Context, database string) (*pgx.Conn, error) {
-		m, err := n.Primary(ctx)
-		if err != nil {
-			return nil, err
-		}
-		return n.ConnectPostgres(ctx, m, database)
-	}
 }
 
 // loadedSQL counts the megabytes that some sessions have read and written. No view shows the progress of every kind of statement.

@@ -34,7 +34,7 @@ func checkTable(ctx context.Context, n *node.Node, req api.TableRequest) (string
 	if err := cmp.Or(err, target.CheckTableName(req.Table), target.CheckDatabaseName(req.Database)); err != nil {
 		return "", err
 	}
-	conn, err := tablerestore.OpenLive(ctx, connectToPrimary(n), cmp.Or(req.Database, "postgres"))
+	conn, err := tablerestore.OpenLive(ctx, n.ConnectPrimary, cmp.Or(req.Database, "postgres"))
 	if err != nil {
 		return "", err
 	}
@@ -79,9 +79,9 @@ func (l *Loader) loadTable(ctx context.Context, req tableLoad) (result tablerest
 			return result, s.Claim.Explain(err)
 		}
 	}
-	defer stall.Watch(ctx, loadProbe(connectToPrimary(l.n), loadProbeInterval))()
+	defer stall.Watch(ctx, loadProbe(l.n.ConnectPrimary, loadProbeInterval))()
 	result, err = tablerestore.Request{
-		Table: req.Table, Databases: databases, Schema: req.Schema, Source: s.Connect, Live: connectToPrimary(l.n),
+		Table: req.Table, Databases: databases, Schema: req.Schema, Source: s.Connect, Live: l.n.ConnectPrimary,
 		BinDir: s.BinDir, WorkDir: s.Dir, Command: s.Command,
 	}.Run(s.Claim.Bind(ctx))
 	return result, s.Claim.Explain(err)

@@ -38,7 +38,7 @@ func planTable(ctx context.Context, n *node.Node, req api.TableRequest) (api.Pla
 func previewTable(ctx context.Context, n *node.Node, req api.TableRequest, schema string) *tablerestore.Preview {
 	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
 	defer cancel()
-	r := tablerestore.Request{Table: req.Table, Databases: []string{req.Database}, Schema: schema, Live: connectToPrimary(n)}
+	r := tablerestore.Request{Table: req.Table, Databases: []string{req.Database}, Schema: schema, Live: n.ConnectPrimary}
 	if req.Database == "" {
 		all, err := external.NamesIn(ctx, pgsession.Connector(r.Live), "postgres", external.OpenDatabasesSQL)
 		if err != nil {
