@@ -333,6 +333,11 @@ func (t *tracker) switchOver(ctx context.Context, target string, urgent bool) er
 	if err := prepare.run(ctx); err != nil || ctx.Err() != nil {
 		return cmp.Or(err, fmt.Errorf("switch over to %s: %w", to, context.Cause(ctx)))
 	}
+	if !urgent && !o.Async {
+		if err := awaitBackInSync(ctx, n, steps, o.Leader, to); err != nil {
+			return err
+		}
+	}
 	release := holdConnections(ctx, n, steps, old, maxDrain)
 	if ctx.Err() != nil {
 		release()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -31,6 +32,8 @@ const (
 	checkpointStallLimit = ops.QuickStallLimit / 2
 	// hurriedWait bounds the waits for replay and for transactions if the primary may fail or stop at any moment.
 	hurriedWait = 15 * time.Second
+	// backInSyncTimeout allows a target to reconnect and to catch up.
+	backInSyncTimeout = 30 * time.Second
 	// maxUnarchivedFiles fits into the smallest default wal_keep_size. With a larger backlog, a restartpoint could delete WAL
 	// that the target must archive after its promotion.
 	maxUnarchivedFiles = 2
@@ -197,4 +200,15 @@ func (p *preparation) catchUpFor(ctx context.Context, limit time.Duration) {
 		p.skipTarget = true
 		p.steps.Report("continuing without waiting for WAL replay on %s: %v", p.to.Name, err)
 	}
+}
+
+// awaitBackInSync waits while the primary has no synchronous standby, because the checkpoints may have overloaded the target, and
+// Patroni would refuse it. Patroni also decides when the time is over, so the only error is that of ctx.
+func awaitBackInSync(ctx context.Context, n *node.Node, steps ops.Steps, primary, target string) error {
+	deadline, goal := time.Now().Add(backInSyncTimeout), "until "+target+" is in sync"
+	return poll.Report(ctx, steps, 4*pollInterval, "wait "+goal, func(ctx context.Context) (string, bool, error) {
+		l, readErr := n.Leadership(ctx)
+		mustWait := readErr != nil || l.View.Leader == primary && len(l.View.Sync.Standbys) == 0
+		return goal, !mustWait || time.Now().After(deadline), nil
+	})
 }

@@ -82,6 +82,7 @@ func TestCommitsDuringCheckpoint(t *testing.T) {
 		{"async", endlessCheckpoint.testAsync},
 		{"replica restarted", endlessCheckpoint.testReplicaRestarted},
 		{"strict", endlessCheckpoint.testStrict},
+		{"replica falls out of sync before a switchover", endlessCheckpoint.testOutOfSyncBeforeSwitchover},
 		{"replica lost", endlessCheckpoint.testReplicaLost},
 	} {
 		c.Scenario(t, scenario.name, func(t *testing.T) { scenario.run(beginEndlessCheckpoint(t, c), t) })
@@ -119,6 +120,21 @@ func (c endlessCheckpoint) testStrict(t *testing.T) {
 	clustertest.Must(t, <-done)
 	c.end()
 	clustertest.Must(t, c.PowerOn(t.Context(), c.replica))
+}
+
+func (c endlessCheckpoint) testOutOfSyncBeforeSwitchover(t *testing.T) {
+	term := c.Terminal(t, c.primary, "switchover", "--yes")
+	term.AwaitText(t, "writing a checkpoint on "+c.primary)
+	resumeReplica := suspendBackend(t, c.Cluster, c.replica, "backend_type = 'walreceiver'")
+	table := c.commit(t) // returns once the replica is no longer synchronous
+	c.end()
+	term.AwaitText(t, "waiting until "+c.replica+" is in sync")
+	resumeReplica()
+	term.AwaitExit(t)
+	if leader := c.AwaitHealthy(t).Leader; leader != c.replica {
+		t.Errorf("the primary is %s, want %s", leader, c.replica)
+	}
+	c.CheckData(t, safety.LostCommits, c.replica, "TABLE "+table, "1")
 }
 
 func (c endlessCheckpoint) testReplicaLost(t *testing.T) {
