@@ -136,7 +136,10 @@ def require_free_space(data_dir: str) -> None:
 
 
 def move_aside(server: Any, kind: str, reason: str) -> str:
-    """Renames the data directory, so that Patroni copies the primary. Returns the new path, or '' after reporting the obstacle."""
+    """Renames the data directory, so that Patroni copies the primary. Returns the new path, or '' after reporting the obstacle.
+
+    No empty directory takes its place. A reload in Patroni's main thread could put postgresql.conf there, which would count as data.
+    """
     data_dir = os.path.normpath(server.data_dir)
     aside = '%s.%s-%s' % (data_dir, kind, time.strftime('%Y%m%dT%H%M%S', time.gmtime()))
     try:
@@ -148,8 +151,6 @@ def move_aside(server: Any, kind: str, reason: str) -> str:
         report('problem', '%s. PostgreSQL stays stopped, because the data cannot be moved aside (%s). Fix that, or save %s elsewhere '
                'and then delete it with: pgha reinit --discard %s' % (reason, e, data_dir, server.name))
         return ''
-    os.mkdir(data_dir, 0o700)
-    fsync(os.path.dirname(data_dir))
     server.set_role('uninitialized')
     report('problem', '')
     report('event', '%s. The data was moved to %s, and the node is rebuilt' % (reason, aside))

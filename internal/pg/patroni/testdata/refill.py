@@ -1,4 +1,5 @@
 """Leaves a replica's data unfinished, and lets Patroni copy a real primary. Arguments: directory, PostgreSQL's programs."""
+import contextlib
 import inspect
 import os
 import subprocess
@@ -15,7 +16,7 @@ from patroni.ha import Ha
 top, programs = sys.argv[1:3]
 os.chdir(top)
 os.environ['PGHA_SOCKET'] = top + '/socket'
-for name in ('pgha_transfer.install', 'pgha_refill.install'):
+for name in ('pgha_durable.install', 'pgha_transfer.install', 'pgha_refill.install'):
     launcher.apply_patch(launcher.Patch(name))
 DATA = top + '/replica/data'
 os.makedirs(DATA, 0o700)
@@ -63,7 +64,20 @@ def interrupt(operation):
     assert 'an unfinished ' + operation in Path('patroni-problem').read_text()
 
 
+def move_aside_during_reload():
+    """The thread of a rewind renames the directory while the main thread writes postgresql.conf."""
+    assert server.ensure_major_version_is_known()
+    moved = []
+    with patch.object(server.config, '_sanitize_auto_conf', lambda: moved.append(pgha_rewind.move_aside(server, 'aside', 'a test'))):
+        with contextlib.suppress(FileNotFoundError):  # Patroni logs a failed reload
+            server.config.write_postgresql_conf()
+    pgha_rewind.delete_aside(*moved)
+
+
 def check_cases():
+    assert bootstrap(has_primary=True) == [unfinished.COPY] and not server.data_directory_empty()
+
+    move_aside_during_reload()
     assert bootstrap(has_primary=True) == [unfinished.COPY] and not server.data_directory_empty()
 
     pgha_rewind.begin_rewind(DATA)
