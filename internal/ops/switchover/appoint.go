@@ -1,8 +1,8 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -52,7 +52,7 @@ func AppointAndExecute(ctx context.Context, n *node.Node, steps ops.Steps, targe
 		return r, err
 	}
 	for range maxAppointments {
-		if leader, err := awaitEligible(ctx, n, steps, target); err != nil || leader == target {
+		if leader, err := awaitAppointed(ctx, n, steps, target); err != nil || leader == target {
 			return api.HandOverResult{}, err
 		}
 		t := &tracker{n: n, steps: steps}
@@ -76,10 +76,16 @@ func checkAppointed(o Observation, key patroni.MemberKey, target string) error {
 	return nil
 }
 
-// awaitEligible waits until target can take over or is the primary, and returns the primary.
-func awaitEligible(ctx context.Context, n *node.Node, steps ops.Steps, target string) (leader string, err error) {
-	patience, cancel := n.WhileWorking(ctx, appointTimeout) // a checkpoint keeps target out of the sync key
+// awaitAppointed is [awaitEligible] for as long as PostgreSQL works, because a checkpoint keeps target out of the sync key.
+func awaitAppointed(ctx context.Context, n *node.Node, steps ops.Steps, target string) (leader string, err error) {
+	patience, cancel := n.WhileWorking(ctx, appointTimeout)
 	defer cancel()
+	return awaitEligible(ctx, patience, n, steps, target)
+}
+
+// awaitEligible waits until target can take over or is the primary, and returns the primary. Once patience has ended, it returns the
+// obstacle.
+func awaitEligible(ctx, patience context.Context, n *node.Node, steps ops.Steps, target string) (leader string, err error) {
 	wake := NewPatroniWaker(n)
 	err = poll.Report(ctx, steps, 4*pollInterval, "wait until "+target+" is in sync", func(ctx context.Context) (string, bool, error) {
 		o, l, err := observe(ctx, n)
@@ -89,7 +95,7 @@ func awaitEligible(ctx context.Context, n *node.Node, steps ops.Steps, target st
 			return "", true, nil
 		}
 		if patience.Err() != nil {
-			return "", false, errors.Join(err, refusal)
+			return "", false, cmp.Or(err, refusal)
 		}
 		wake(ctx, o.Leader)
 		return "until " + target + " is in sync", false, nil

@@ -17,7 +17,7 @@ func LeaveDamagedPrimary(ctx context.Context, n *node.Node, steps ops.Steps, tar
 		if err := ops.PutWhileLocked(ctx, n, node.KeyMovingTo, target); err != nil {
 			return err
 		}
-		if _, err := awaitEligible(ctx, n, steps, target); err != nil {
+		if _, err := awaitAppointed(ctx, n, steps, target); err != nil {
 			return err
 		}
 	}

@@ -260,7 +260,7 @@ type tracker struct {
 
 	requestErr     error
 	retries        int
-	isRefused      bool // Patroni has accepted none of the requests
+	isRefused      bool // Patroni was not asked, or has accepted none of the requests
 	oldStopping    bool // the old primary has begun its shutdown
 	oldGateClosed  bool
 	targetOwnsGate bool
@@ -335,6 +335,7 @@ func (t *tracker) switchOver(ctx context.Context, target string, urgent bool) er
 	}
 	if !urgent && !o.Async {
 		if err := awaitBackInSync(ctx, n, steps, o.Leader, to); err != nil {
+			t.isRefused = true
 			return err
 		}
 	}
@@ -439,11 +440,14 @@ func (t *tracker) advance(l node.Leadership, to string) (done bool, err error) {
 	return false, nil
 }
 
+// repeatWhenInSync ends the format of a refusal. Its argument is the target.
+const repeatWhenInSync = "the primary stays: repeat the command once pgha status shows %s in sync"
+
 // patroniRefusal converts a failed switchover request into a refusal.
 func patroniRefusal(err error, from, to string) error {
 	var status *patroni.StatusError
 	if errors.As(err, &status) {
-		const format = "Patroni refused to switch over from %s to %s: %s; the primary stays: repeat the command once pgha status shows %s in sync"
+		const format = "Patroni refused to switch over from %s to %s: %s; " + repeatWhenInSync
 		return cluster.Errorf(cluster.CodeConflict, format, from, to, status.Message, to)
 	}
 	return cluster.Errorf(cluster.CodeUnavailable, "cannot ask Patroni on %s to switch over: %v", from, err)

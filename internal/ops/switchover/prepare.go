@@ -2,11 +2,11 @@ package switchover
 
 import (
 	"context"
+	"errors"
 	"math"
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/poll"
 	"pgha/internal/base/stall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -202,13 +202,19 @@ func (p *preparation) catchUpFor(ctx context.Context, limit time.Duration) {
 	}
 }
 
-// awaitBackInSync waits while the primary has no synchronous standby, because the checkpoints may have overloaded the target, and
-// Patroni would refuse it. Patroni also decides when the time is over, so the only error is that of ctx.
+// awaitBackInSync waits for target if the primary has lost its synchronous standby, as it does when the checkpoints overload target.
+// In any other state, Patroni decides.
 func awaitBackInSync(ctx context.Context, n *node.Node, steps ops.Steps, primary, target string) error {
-	deadline, goal := time.Now().Add(backInSyncTimeout), "until "+target+" is in sync"
-	return poll.Report(ctx, steps, 4*pollInterval, "wait "+goal, func(ctx context.Context) (string, bool, error) {
-		l, readErr := n.Leadership(ctx)
-		mustWait := readErr != nil || l.View.Leader == primary && len(l.View.Sync.Standbys) == 0
-		return goal, !mustWait || time.Now().After(deadline), nil
-	})
+	l, err := n.Leadership(ctx)
+	hasLostStandby := err == nil && l.View.Leader == primary && len(l.View.Sync.Standbys) == 0
+	if !hasLostStandby {
+		return nil
+	}
+	patience, cancel := context.WithTimeout(ctx, backInSyncTimeout)
+	defer cancel()
+	leader, err := awaitEligible(ctx, patience, n, steps, target)
+	if leader == primary && errors.Is(err, cluster.ErrConflict) {
+		return cluster.Errorf(cluster.CodeConflict, "%v; "+repeatWhenInSync, err, target)
+	}
+	return err
 }

@@ -83,6 +83,7 @@ func TestCommitsDuringCheckpoint(t *testing.T) {
 		{"replica restarted", endlessCheckpoint.testReplicaRestarted},
 		{"strict", endlessCheckpoint.testStrict},
 		{"replica falls out of sync before a switchover", endlessCheckpoint.testOutOfSyncBeforeSwitchover},
+		{"replica stays out of sync before a switchover", endlessCheckpoint.testStaysOutOfSyncBeforeSwitchover},
 		{"replica lost", endlessCheckpoint.testReplicaLost},
 	} {
 		c.Scenario(t, scenario.name, func(t *testing.T) { scenario.run(beginEndlessCheckpoint(t, c), t) })
@@ -122,19 +123,49 @@ func (c endlessCheckpoint) testStrict(t *testing.T) {
 	clustertest.Must(t, c.PowerOn(t.Context(), c.replica))
 }
 
-func (c endlessCheckpoint) testOutOfSyncBeforeSwitchover(t *testing.T) {
-	term := c.Terminal(t, c.primary, "switchover", "--yes")
-	term.AwaitText(t, "writing a checkpoint on "+c.primary)
-	resumeReplica := suspendBackend(t, c.Cluster, c.replica, "backend_type = 'walreceiver'")
-	table := c.commit(t) // returns once the replica is no longer synchronous
+// stalledSwitchover is a command that waits for a replica which has fallen out of sync during the checkpoint.
+type stalledSwitchover struct {
+	*clustertest.Terminal
+	table         string // committed without the replica
+	resumeReplica func()
+}
+
+func (c endlessCheckpoint) stallSwitchover(t *testing.T) stalledSwitchover {
+	t.Helper()
+	s := stalledSwitchover{Terminal: c.Terminal(t, c.primary, "switchover", "--yes")}
+	s.AwaitText(t, "writing a checkpoint on "+c.primary)
+	s.resumeReplica = suspendBackend(t, c.Cluster, c.replica, "backend_type = 'walreceiver'")
+	s.table = c.commit(t) // returns once the replica is no longer synchronous
 	c.end()
-	term.AwaitText(t, "waiting until "+c.replica+" is in sync")
-	resumeReplica()
-	term.AwaitExit(t)
+	s.AwaitText(t, "waiting until "+c.replica+" is in sync")
+	return s
+}
+
+func (c endlessCheckpoint) checkSwitchedOver(t *testing.T, table string) {
+	t.Helper()
 	if leader := c.AwaitHealthy(t).Leader; leader != c.replica {
 		t.Errorf("the primary is %s, want %s", leader, c.replica)
 	}
 	c.CheckData(t, safety.LostCommits, c.replica, "TABLE "+table, "1")
+}
+
+func (c endlessCheckpoint) testOutOfSyncBeforeSwitchover(t *testing.T) {
+	s := c.stallSwitchover(t)
+	s.resumeReplica()
+	s.AwaitExit(t)
+	c.checkSwitchedOver(t, s.table)
+}
+
+func (c endlessCheckpoint) testStaysOutOfSyncBeforeSwitchover(t *testing.T) {
+	s := c.stallSwitchover(t)
+	s.AwaitText(t, c.replica+" cannot take over", "repeat")
+	t.Log(s.Screen())
+	s.resumeReplica()
+	if leader := c.AwaitHealthy(t).Leader; leader != c.primary {
+		t.Fatalf("the primary is %s after a refusal, want %s", leader, c.primary)
+	}
+	c.MustRun(t, c.primary, "switchover", "--yes")
+	c.checkSwitchedOver(t, s.table)
 }
 
 func (c endlessCheckpoint) testReplicaLost(t *testing.T) {
