@@ -119,7 +119,7 @@ func TestOperation(t *testing.T) {
 
 	var failed *api.OperationError
 	err := local.Operate(t.Context(), "wait", api.OperationRequest{ID: "4", Timeout: time.Millisecond}, nil, recordStep)
-	if !errors.As(err, &failed) || failed.Left != "half is done" || !strings.Contains(err.Error(), "not done within 1ms") {
+	if !errors.As(err, &failed) || failed.Left != "half is done" || strings.Count(err.Error(), "not done within 1ms") != 1 {
 		t.Errorf("too late: %v", err)
 	}
 
@@ -135,6 +135,6 @@ func blockingOperation(onStart func()) ops.Spec {
 		o.IfAborted("half is done")
 		onStart()
 		<-ctx.Done()
-		return nil, ctx.Err()
+		return nil, context.Cause(ctx)
 	}}
 }

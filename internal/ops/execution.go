@@ -180,7 +180,7 @@ func newLastLine(result any, err, cause error) api.OperationLine {
 		return api.OperationLine{Done: true, Error: refusal}
 	case errors.Is(cause, ErrInterrupted):
 		err = cause
-	case errors.Is(cause, stall.ErrStalled) && errors.Is(err, cause): // the error has the cause already
+	case errors.Is(err, cause): // the error has the cause already
 	case cause != nil:
 		err = fmt.Errorf("%w: %w", cause, err)
 	}
