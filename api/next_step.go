@@ -27,7 +27,7 @@ const (
 	StepProvideHost StepAction = "provide_host"
 	// StepChooseBackup means that every copy is damaged, and the operator decides what to restore.
 	StepChooseBackup StepAction = "choose_backup"
-	// StepProvideData means that pgha knows no copy of the data.
+	// StepProvideData means that pgha knows no copy of the data that a command can use.
 	StepProvideData StepAction = "provide_data"
 )
 

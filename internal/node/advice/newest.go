@@ -35,8 +35,16 @@ func continueWithNewest(f Facts, rescues api.NextSteps) api.NextSteps {
 	case !slices.ContainsFunc(f.Members, func(m api.MemberStatus) bool { return isDataNode(m) && m.Reachable }):
 		steps = append(steps, rebuild(f).giveUp(lost))
 	}
-	return append(steps, api.NextStep{Action: api.StepProvideData, IfLost: lost,
-		Text: "pgha knows no other copy of the data; if you have a disk, a VM backup or a repository: pgha help disaster-recovery"})
+	return append(steps, api.NextStep{Action: api.StepProvideData, IfLost: lost, Text: describeLastResort(f)})
+}
+
+// describeLastResort says where to look for data if no node has a database or a backup.
+func describeLastResort(f Facts) string {
+	keepers := names(f.membersWhere(func(m api.MemberStatus) bool { return m.DataDir.Kept != "" }))
+	if len(keepers) > 0 {
+		return "pgha knows only the older data that is kept on " + api.AndList(keepers) + ": pgha help put-kept-data-back"
+	}
+	return "pgha knows no other copy of the data; if you have a disk, a VM backup or a repository: pgha help disaster-recovery"
 }
 
 // describeUnknown names a fact that a data node which answers has yet to report, or returns "".
