@@ -85,7 +85,7 @@ func TestDocLinksResolve(t *testing.T) {
 func TestDocumentedNamesExist(t *testing.T) {
 	known := []string{"pgha_gate", "pgha_bypass", "pgha_nat",
 		"pgha_contact", "pgha_admin", "pgha_pooler", "pgha_drill", "pgha_strict", "pgha_",
-		patroni.MonitorUser, patroni.ProbeUser, "pgha_ldap"}
+		patroni.MonitorUser, patroni.ProbeUser, "pgha_ldap", "pgha_kept"}
 	for _, f := range metrics.Families() {
 		known = append(known, f.Name)
 	}
