@@ -92,8 +92,12 @@ func (cs *clusterSuite) followProductionPage(ctx context.Context, t *testing.T) 
 	page.replace("USER@HOST/PATH", "nas@"+server.Addr()+"/home/nas/pgha", "'sun ", "'"+laterDay+" ")
 
 	// Earlier scenarios leave notes and warnings, which set doctor's exit status.
-	if out, _ := page.try(ctx, cs.n1, "pgha doctor"); !strings.Contains(out, "pgha backup on") {
-		t.Error("doctor does not name the first step of the checklist")
+	report, _ := page.try(ctx, cs.n1, "pgha doctor")
+	if strings.Contains(report, "[load]") { // the load of other tests can be critical, and doctor then omits the checklist's rows
+		report, _ = cs.n1.Run(ctx, "pgha", "doctor", "--all")
+	}
+	if !strings.Contains(report, "pgha backup on") {
+		t.Errorf("doctor does not name the first step of the checklist:\n%s", report)
 	}
 	page.run(ctx, cs.n1, "backup on", answer{"[y/N]", func(plan string) string {
 		mustRun(ctx, t, server, "sh", "-c", `echo "$0" >/home/nas/.ssh/authorized_keys`, authorizedKeyPattern.FindString(plan))
