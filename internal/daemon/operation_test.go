@@ -55,6 +55,11 @@ func TestOperation(t *testing.T) {
 			return v.A + v.B, nil
 		}},
 		blockingOperation(func() {}),
+		{Name: "wait-without-cause", Run: func(ctx context.Context, _ *node.Node, o *ops.Run, _ json.RawMessage) (any, error) {
+			o.IfAborted("half is done")
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}},
 		{Name: "refuse", Run: func(_ context.Context, _ *node.Node, _ *ops.Run, _ json.RawMessage) (any, error) {
 			return nil, &cluster.Error{Code: cluster.CodeConflict, Message: "it cannot be"}
 		}},
@@ -117,10 +122,13 @@ func TestOperation(t *testing.T) {
 	expectRefusal("refuse", `null`, cluster.CodeConflict, "it cannot be")
 	expectRefusal("locked", `null`, cluster.CodeUnavailable)
 
-	var failed *api.OperationError
-	err := local.Operate(t.Context(), "wait", api.OperationRequest{ID: "4", Timeout: time.Millisecond}, nil, recordStep)
-	if !errors.As(err, &failed) || failed.Left != "half is done" || strings.Count(err.Error(), "not done within 1ms") != 1 {
-		t.Errorf("too late: %v", err)
+	// The message names the timeout once, whether or not the operation's own error does.
+	for _, kind := range []string{"wait", "wait-without-cause"} {
+		var failed *api.OperationError
+		err := local.Operate(t.Context(), kind, api.OperationRequest{ID: kind, Timeout: time.Millisecond}, nil, recordStep)
+		if !errors.As(err, &failed) || failed.Left != "half is done" || strings.Count(err.Error(), "not done within 1ms") != 1 {
+			t.Errorf("%s after its timeout: %v", kind, err)
+		}
 	}
 
 	n.Config.Role = cluster.RoleWitness
