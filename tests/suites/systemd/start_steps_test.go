@@ -93,7 +93,8 @@ func (cs *clusterSuite) followProductionPage(ctx context.Context, t *testing.T) 
 
 	// Earlier scenarios leave notes and warnings, which set doctor's exit status.
 	report, _ := page.try(ctx, cs.n1, "pgha doctor")
-	if strings.Contains(report, "[load]") { // the load of other tests can be critical, and doctor then omits the checklist's rows
+	// The load of other tests can be critical, and doctor then omits the checklist's rows.
+	if strings.Contains(report, "[load]") && strings.Contains(report, "(--all lists it)") {
 		report, _ = cs.n1.Run(ctx, "pgha", "doctor", "--all")
 	}
 	if !strings.Contains(report, "pgha backup on") {
