@@ -9,10 +9,12 @@ import (
 
 	"pgha/api"
 	"pgha/tests/kit/clustertest"
+	"pgha/tests/kit/lab"
 	"pgha/tests/kit/safety"
+	"pgha/tests/suites/pairs"
 )
 
-// TestKeptDataIsTheOnlyCopy loses the new primary before the former one is rebuilt, and follows docs/incidents/kept-data.md.
+// TestKeptDataIsTheOnlyCopy loses the new primary while the former one is being rebuilt, and follows docs/incidents/kept-data.md.
 func TestKeptDataIsTheOnlyCopy(t *testing.T) {
 	c := clustertest.New(t, bin, clustertest.TolerantProfile)
 	old := c.AwaitHealthy(t).Leader
@@ -33,9 +35,14 @@ func TestKeptDataIsTheOnlyCopy(t *testing.T) {
 	clustertest.Must(t, c.PowerOff(old))
 	clustertest.Must(t, c.Lab.Heal(old, next))
 	c.AwaitStatus(t, next, "a failover", func(s api.Status) bool { return s.Leader == next })
+	clustertest.Must(t, c.Host(old).PowerOn(t.Context())) // without pgha, so that the breakpoint cannot miss the copy
+	copying, err := lab.NewBreakpoint(c.Host(old).Path("/var/lib/pgha"), pairs.MidCopy("pg_basebackup"))
+	clustertest.Must(t, err)
+	t.Cleanup(func() { clustertest.Must(t, copying.Release()) })
 	clustertest.Must(t, c.PowerOn(t.Context(), old))
-	onOld(`until [ -e "$0".aside-*/pgha_kept ]; do sleep 0.01; done`)
+	clustertest.AwaitTrue(t, "the middle of the copy", copying.Reached)
 	clustertest.Must(t, c.PowerOff(next))
+	clustertest.Must(t, copying.Release())
 	advises("pgha help put-kept-data-back")
 	c.MustRun(t, old, "help", "put-kept-data-back")
 
