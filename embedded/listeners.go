@@ -51,6 +51,7 @@ type listeners struct {
 	peerListener, clientListener net.Listener // clientListener nil on a witness
 	peers, clients               *http.Server
 	handlers                     map[Caller]*callerHandler
+	streams                      appendStreams
 }
 
 // listen binds the ports. Requests are not handled until serve is called.
@@ -95,7 +96,8 @@ func (l *listeners) bind(raw, port string, opts ...transport.ListenerOption) (ne
 // serve starts serving peers immediately, and clients once the member is ready.
 func (l *listeners) serve(es *etcdserver.EtcdServer) error {
 	discardLog := slog.NewLogLogger(slog.DiscardHandler, slog.LevelError) // ignore errors caused by peers and clients
-	l.peers = &http.Server{Handler: etcdhttp.NewPeerHandler(es.Logger(), es), ReadTimeout: 5 * time.Minute, ErrorLog: discardLog}
+	peerHandler := l.streams.track(etcdhttp.NewPeerHandler(es.Logger(), es))
+	l.peers = &http.Server{Handler: peerHandler, ConnContext: withConn, ReadTimeout: 5 * time.Minute, ErrorLog: discardLog}
 	go l.run("peers", l.peers, l.peerListener)
 	if l.clientListener == nil {
 		return nil

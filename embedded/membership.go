@@ -155,6 +155,9 @@ func (s *Server) retry(ctx context.Context, action string, op func(context.Conte
 			return fmt.Errorf("%s: %w", action, err)
 		}
 		err := op(ctx)
+		if errors.Is(err, rpctypes.ErrUnhealthy) {
+			s.listeners.streams.closeOld() // etcd may count a connected peer as down
+		}
 		switch {
 		case err == nil:
 			return nil
