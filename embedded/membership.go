@@ -65,10 +65,12 @@ func (s *Server) Promote(ctx context.Context, id uint64) error {
 	})
 }
 
-// Remove removes a member. It is idempotent. While etcd refuses because the remaining members would have no quorum, it retries
-// until ctx is done.
+// Remove removes a member. It is idempotent. While the remaining members would have no quorum, it retries until ctx is done.
 func (s *Server) Remove(ctx context.Context, id uint64) error {
 	return s.retry(ctx, "remove member "+memberIDString(id), func(ctx context.Context) error {
+		if err := s.checkRemoval(ctx, id); err != nil {
+			return err
+		}
 		_, err := s.client.MemberRemove(ctx, id)
 		if errors.Is(err, rpctypes.ErrMemberNotFound) {
 			return nil
@@ -138,7 +140,7 @@ func (s *Server) Defragment(ctx context.Context) error {
 }
 
 var transientErrors = []error{
-	rpctypes.ErrUnhealthy, rpctypes.ErrMemberNotEnoughStarted, rpctypes.ErrTooManyLearners,
+	errRemovalLosesQuorum, rpctypes.ErrUnhealthy, rpctypes.ErrMemberNotEnoughStarted, rpctypes.ErrTooManyLearners,
 	rpctypes.ErrMemberLearnerNotReady, rpctypes.ErrNoLeader, rpctypes.ErrLeaderChanged, rpctypes.ErrNotLeader,
 	rpctypes.ErrTimeout, rpctypes.ErrTimeoutDueToLeaderFail, rpctypes.ErrTimeoutDueToConnectionLost,
 }

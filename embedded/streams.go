@@ -25,7 +25,8 @@ var appendStreamPrefix = path.Join(rafthttp.RaftStreamPrefix, "msgapp") + "/"
 // peer was down can fail after the streams are back. The peer then stays inactive although it votes, and etcd refuses membership
 // changes until a stream connects again (etcd issue 14523).
 //
-// Of a peer's two streams, this one is safe to close: raft sends lost entries again, but not a lost proposal.
+// Of a peer's two streams, this one is safe to close: raft sends lost entries again, but not a lost proposal. Until it is back, each
+// end may count the other as down.
 type appendStreams struct {
 	openedAt sync.Map // net.Conn -> time.Time
 }

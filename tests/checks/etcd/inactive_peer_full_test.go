@@ -3,6 +3,7 @@
 package etcd
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"log/slog"
@@ -11,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
@@ -18,10 +20,41 @@ import (
 	"pgha/tests/kit/wait"
 )
 
-// A request to a stopped member can fail after that member is back. etcd then counts the member as down although it votes.
 func TestAddLearnerAfterLateFailureOfPeer(t *testing.T) {
-	c := newCluster(t)
-	all := c.startThreeVoters(t)
+	all := startWithInactiveWitness(t)
+	if _, _, err := all[0].AddLearner(testCtx(t), freeURL(t, "127.0.0.9")); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestRemoveAfterLateFailureOfPeer(t *testing.T) {
+	all := startWithInactiveWitness(t)
+	leader, n2, witness := all[0], all[1], all[2]
+
+	// etcd itself would allow this removal, and leave the leader with the stopped n2.
+	n2.Stop()
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+	defer cancel()
+	err := leader.Remove(ctx, status(t, witness.Server).MemberID)
+	if err == nil || !strings.Contains(err.Error(), "would lose its quorum") {
+		t.Fatalf("removing the witness while n2 is stopped gives %v, want a refusal", err)
+	}
+	put(t, leader.Client(), "k", "v")
+
+	// etcd itself would refuse this one, although all three vote.
+	n2.Server = start(t, n2.cfg)
+	awaitReady(t, n2.Server)
+	if err := leader.Remove(testCtx(t), status(t, n2.Server).MemberID); err != nil {
+		t.Fatal(err)
+	}
+	put(t, leader.Client(), "k", "w")
+}
+
+// startWithInactiveWitness starts three voters. The first leads, and counts the third as down although it votes: a request that was
+// sent while that member was stopped has failed after its return.
+func startWithInactiveWitness(t *testing.T) []*member {
+	t.Helper()
+	all := newCluster(t).startThreeVoters(t)
 	leader, witness := all[0], all[2]
 	learnerURL := freeURL(t, "127.0.0.9")
 
@@ -45,9 +78,7 @@ func TestAddLearnerAfterLateFailureOfPeer(t *testing.T) {
 		}
 		return errors.Is(err, rpctypes.ErrUnhealthy)
 	})
-	if _, _, err := leader.AddLearner(testCtx(t), learnerURL); err != nil {
-		t.Error(err)
-	}
+	return all
 }
 
 // holdRaftRequest listens in place of a stopped member until it has a raft message, and then frees the port. It leaves that request
