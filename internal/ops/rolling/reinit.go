@@ -169,7 +169,7 @@ func copyPrimary(ctx context.Context, n *node.Node, op *ops.Run, checked string,
 			return api.ReinitResult{}, fmt.Errorf("reinitialize %s: %w", req.Node, err)
 		}
 	default:
-		op.Report("%s: stopping PostgreSQL and moving its data aside", req.Node)
+		op.Report("%s: stopping PostgreSQL and moving any data aside", req.Node)
 		op.IfAborted("%s may have stopped; it restarts automatically, with its old data or a rebuild: pgha status", req.Node)
 		a, err := SetAsideTask.RunOn(ctx, n, m, newSetAsideRequest(from, n.World().Data[from.Leader], req))
 		if err != nil {
