@@ -71,8 +71,8 @@ func quorumBlocker(o leaveObservation) string {
 	case o.voters == 1:
 		return "it is the only node that votes: the others would lose the cluster. Reset the others first, or add a witness so that they vote too"
 	case others < (o.voters-1)/2+1:
-		return fmt.Sprintf("only %d of %d votes are present: without this node the cluster would lose its quorum",
-			o.reachableVoters, o.voters)
+		return fmt.Sprintf("only %d of %d votes are present: without this node the cluster would lose its quorum. "+
+			"First bring back the missing nodes (pgha status), then repeat the command", o.reachableVoters, o.voters)
 	}
 	return ""
 }

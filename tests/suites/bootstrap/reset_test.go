@@ -21,7 +21,7 @@ func checkResetRefused(e testEnv) {
 	// n2 is the primary. While n1 is down, neither n2 nor the witness may leave.
 	e.must(e.bed.PowerOff("n1"))
 	e.awaitStatus("n2", "the loss of n1 to be seen", func(s api.Status) bool { return !findMember(s, "n1").Reachable })
-	want := []string{"this node cannot leave", "only 2 of 3 votes are present", "lose its quorum", "--force"}
+	want := []string{"this node cannot leave", "only 2 of 3 votes are present", "lose its quorum", "bring back the missing nodes", "--force"}
 	e.mustFail("witness", want, "reset", "--yes")
 	e.mustFail("n2", want, "reset", "--yes")
 	for _, host := range []string{"n2", "witness"} {
